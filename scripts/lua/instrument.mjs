@@ -15,6 +15,7 @@ const SELDOM = ['luaD_throw', 'luaG_runerror', 'luaD_call', 'luaY_parser', 'writ
 
 /** Intel processors take up to 100 ns for a subnormal result, and for a subnormal operand of these operations. */
 const SUBNORMAL_STEPS = 12
+const MIN_NORMAL = 2 ** -1022
 const SLOW_OPERATIONS = {
   [binaryen.BinaryId]: [binaryen.MulFloat64, binaryen.DivFloat64],
   [binaryen.UnaryId]: [binaryen.SqrtFloat64],
@@ -65,7 +66,8 @@ export function instrument(compiled) {
   binaryen.setDebugInfo(true)
   binaryen.setAlwaysInlineMaxSize(28)
   binaryen.setOneCallerInlineMaxSize(0)
-  module.runPasses(['strip-producers', 'inlining'])
+  binaryen.setPassArgument('no-inline', 'unusual')
+  module.runPasses(['strip-producers', 'no-inline', 'inlining'])
   module.optimize()
   return { binary: module.emitBinary(), addressOf }
 }
@@ -145,7 +147,8 @@ function mayCreateNan({ id, type, value }) {
 
 /** Canonicalizes a NaN, and charges for a subnormal number. */
 function checked(number) {
-  const type = binaryen.getExpressionType(number)
+  const { id, type, target, value } = binaryen.getExpressionInfo(number)
+  if (target === 'checked' || (id === binaryen.ConstId && Math.abs(value) >= MIN_NORMAL)) return number
   return module.call(type === f64 ? 'checked' : 'canonical_f32', [number], type)
 }
 
@@ -266,13 +269,20 @@ function defineHelpers() {
     module.f64.gt(size(), module.f64.const(0)),
     module.global.set('steps', module.i32.sub(module.global.get('steps', i32), int(SUBNORMAL_STEPS))),
   )
-  const unusual = module.block(null, [charge, module.call('canonical_f64', [number()], f64)], f64)
+  module.addFunction(
+    'unusual',
+    f64,
+    f64,
+    [],
+    module.block(null, [charge, module.call('canonical_f64', [number()], f64)], f64),
+  )
+  const unusual = module.call('unusual', [number()], f64)
   module.addFunction(
     'checked',
     f64,
     f64,
     [],
-    module.if(module.f64.ge(size(), module.f64.const(2 ** -1022)), number(), unusual),
+    module.if(module.f64.ge(size(), module.f64.const(MIN_NORMAL)), number(), unusual),
   )
 
   // Notes the new end of the C stack, which grows downwards, and traps on overflow.
