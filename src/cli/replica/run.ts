@@ -102,6 +102,7 @@ async function serve(
   let redisServer: RedisServer | undefined
   const warmUpControl = new AbortController()
   let warmingUp: Promise<void> | null = null
+  let isWarm = warmUpMs === 0
   try {
     const maxConnections = Math.ceil(options.maxConnections / (redis === undefined ? 1 : 2))
     const common = { secret, maxConnections, logger }
@@ -110,7 +111,7 @@ async function serve(
         ...parseAddress(client as string),
         ...common,
         allowedOrigins,
-        isPrepared: () => warmUpMs === 0 || warmUpControl.signal.aborted,
+        isPrepared: () => isWarm,
         ...defined({ openPaths: openPaths.length === 0 ? undefined : openPaths.filter((path) => path !== 'none') }),
       }),
     )
@@ -126,6 +127,9 @@ async function serve(
       if (warmUpMs > 0) {
         warmingUp = warmUp(options, warmUpMs, warmUpControl, redis !== undefined).catch(({ message: error }: Error) => {
           logger.warn({ error }, 'warm-up failed; initial write latency will be higher')
+        })
+        void warmingUp.then(() => {
+          isWarm = true
         })
       }
       await shutdown.requested

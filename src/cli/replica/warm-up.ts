@@ -35,9 +35,12 @@ export const WARM_UP_DESCRIPTORS = 2 * CONNECTIONS + 24 * REPLICAS
  */
 const REQUESTS = 12_000
 
-/** The first scrape and the first checkpoint make V8 discard code, so they come early: after this many requests. */
+/** The first scrape, checkpoint and trace make V8 discard code, so they come early: after this many requests. */
 const RARE_AFTER = 200
-const RARE_PATHS = ['/metrics', '/status', '/backup']
+const RARE_PATHS = ['/metrics', '/status', '/backup', '/events']
+
+/** The trace is an endless response, so a visit ends after this long. */
+const VISIT_MS = 500
 
 /** Sizes decide which code copies and stores a value. */
 const VALUES = [5, 100, 20, 300, 100, 1500, 60].map((size) => 'v'.repeat(size))
@@ -139,9 +142,12 @@ export async function warmUp(
 }
 
 /** Requests a URL, and discards the response. */
-function visit(url: string, secret: string, signal: AbortSignal): Promise<unknown> {
+async function visit(url: string, secret: string, signal: AbortSignal): Promise<void> {
   const options = { headers: { authorization: `Bearer ${secret}` }, agent: false, signal }
-  return new Promise((resolve) => get(url, options).on('error', resolve).on('close', resolve))
+  const request = get(url, options).on('error', () => {})
+  const timer = setTimeout(() => request.destroy(), VISIT_MS)
+  await new Promise((resolve) => request.on('close', resolve))
+  clearTimeout(timer)
 }
 
 /** The sequential requests of one connection. */

@@ -54,7 +54,7 @@ for (const durability of ['fsync', 'memory']) {
       if (durability === 'fsync') await mkdir(join(warmUpPath, '0', 'journal'), { recursive: true })
       const second = start('1000')
       await until(async () => (await statusOf('GET', '/readyz')).startsWith('200'), 'readiness')
-      await until(() => !existsSync(warmUpPath), 'the end of its folder')
+      assert.not(existsSync(warmUpPath), 'the replica was ready before the warm-up had cleaned up')
       assert.not(/warm-up failed/.test(second.stderr), second.stderr)
       assert.is((await second.kill('SIGTERM')).code, 0)
     })
