@@ -39,7 +39,7 @@ const REQUESTS = 12_000
 const RARE_AFTER = 200
 const RARE_PATHS = ['/metrics', '/status', '/backup', '/events']
 
-/** The trace is an endless response, so a visit ends after this long. */
+/** The trace is an endless response, so each response is read for at most this long. */
 const VISIT_MS = 500
 
 /** Sizes decide which code copies and stores a value. */
@@ -142,12 +142,13 @@ export async function warmUp(
 }
 
 /** Requests a URL, and discards the response. */
-async function visit(url: string, secret: string, signal: AbortSignal): Promise<void> {
+function visit(url: string, secret: string, signal: AbortSignal): Promise<unknown> {
   const options = { headers: { authorization: `Bearer ${secret}` }, agent: false, signal }
-  const request = get(url, options).on('error', () => {})
-  const timer = setTimeout(() => request.destroy(), VISIT_MS)
-  await new Promise((resolve) => request.on('close', resolve))
-  clearTimeout(timer)
+  const request = get(url, options, (response) => {
+    response.resume()
+    setTimeout(() => request.destroy(), VISIT_MS).unref()
+  })
+  return new Promise((resolve) => request.on('error', resolve).on('close', resolve))
 }
 
 /** The sequential requests of one connection. */
