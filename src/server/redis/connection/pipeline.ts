@@ -120,8 +120,11 @@ export class Pipeline {
    * Returns local reads to the backlog if they must wait for earlier groups, and reports whether it did. A write that
    * arrives meanwhile takes them into the stream: waiting for them would cost it another round trip.
    */
-  postpone({ isFirst, plans, principal, argumentBytes }: PlanGroup): boolean {
+  postpone(group: PlanGroup): boolean {
+    const { isFirst, plans, principal, argumentBytes } = group
     if (isFirst || plans.length > MAX_POSTPONED || argumentBytes > MAX_COMMAND_BYTES) return false
+    // In the group of a write, reads that exceed the limit on results could not be repeated.
+    if (this.#estimate(group) >= MAX_RESULT_BYTES) return false
     this.#postponedBytes = argumentBytes
     this.backlog.prepend(plans, principal)
     return true

@@ -133,6 +133,19 @@ withReadOnly('reads whose replies exceed one response are all served', async ({ 
   )
 })
 
+for (const mode of ['READONLY', 'READWRITE']) {
+  withReadOnly(`after ${mode}, large reads of separate callers between two writes are all served`, async (fixture) => {
+    await fixture.ask(`${mode}; HSET h f ${'x'.repeat(1_000_000)}`)
+    for (let count = 0; count < 8; count++) await fixture.ask('HGET h f')
+    const parts = ['INCR n', ...times(40, () => 'HGET h f'), 'INCR n'].map(parse)
+    const replies = await send(fixture, fixture.connection, parts, 1)
+    assert.equal(
+      replies.map((reply) => String(reply).length),
+      [1, ...times(40, () => 1_000_000), 1],
+    )
+  })
+}
+
 withReadOnly('a ready replica that cannot confirm the age of its state asks a quorum', async (fixture) => {
   const { sites, site, ask, sleep } = fixture
   site.runner.member.freshness.turn = () => {}
