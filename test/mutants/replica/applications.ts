@@ -86,8 +86,8 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('local read: an expired key is visible', 'local', {
     file: 'consensus/node/clients/client-requests.ts',
-    from: 'to.expiries.before(group) === null',
-    to: "(mode === 'local' || to.expiries.before(group) === null)",
+    from: ' && !to.expiries.mayBeDue(group)',
+    to: '',
   }),
   mutant('local read: the state may have any age', 'unnoticed cut', {
     file: 'consensus/node/clients/client-requests.ts',

@@ -142,7 +142,7 @@ export type { Consistency }
  * must repeat that read and all later ones.
  *
  * `local` reads the local state of a ready replica, which may lack the writes that other replicas have acknowledged in
- * the last {@link MAX_LOCAL_AGE_MS}. If the state may be older, or a key is due to expire, the group is `ordered`.
+ * the last {@link MAX_LOCAL_AGE_MS}. If the state may be older, or a key may have expired, the group is `ordered`.
  */
 export type ReadMode = Consistency | 'ordered' | 'local'
 

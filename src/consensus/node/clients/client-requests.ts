@@ -38,7 +38,7 @@ export interface ServingParts {
   readonly options: { readonly machine: StateMachine }
   readonly core: Pick<CoreStatus, 'executed' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
-  readonly expiries: Pick<Expiries, 'before'>
+  readonly expiries: Pick<Expiries, 'before' | 'mayBeDue'>
   readonly shares: { readonly sessionBytes: number }
   readonly proposals: Proposals
   readonly reads: Reads
@@ -202,14 +202,12 @@ export class ClientRequests {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond, false, requester)) return
       throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: each command must read exactly one key')
     }
+    const isLocal = mode === 'local' && (this.ageMs ?? Number.POSITIVE_INFINITY) <= MAX_LOCAL_AGE_MS
+    if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester)
     // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
     // through the log, where the key is deleted first.
     const mayBypassLog = mode !== 'log' && to.expiries.before(group) === null
-    if (mayBypassLog) {
-      if (mode === 'local' && (this.ageMs ?? Number.POSITIVE_INFINITY) <= MAX_LOCAL_AGE_MS)
-        return to.staleReads.submit(group, respond, requester)
-      if (to.reads.submit(group, nowMs, null, respond, mode !== 'linearizable', requester)) return
-    }
+    if (mayBypassLog && to.reads.submit(group, nowMs, null, respond, mode !== 'linearizable', requester)) return
     if (requester.onlyReads === true && mayWrite(group, to.options.machine))
       throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: propose this command instead')
     to.proposals.submit(group, nowMs, respond, requester)

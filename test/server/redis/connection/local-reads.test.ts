@@ -97,6 +97,25 @@ withReadOnly('a key is invisible as soon as its TTL has run out', async ({ ask, 
   assert.equal((await ask('MGET k e'))[0], ['old', null])
 })
 
+withReadOnly('a replica that has just been cut off shows no key that has expired since', async (fixture) => {
+  const { sites, network, ask, sleep } = fixture
+  await ask('SET later v PX 60000; SET e v PX 500')
+  for (const id of [0, 1]) network.cut(id, 2, 'silent')
+  await sleep(380)
+  const elsewhere = sites[0].redis().call('GET', 'e')
+  assert.equal(await ask('GET later'), ['v', 0])
+  const read = ask('GET e').catch(() => ['disconnected'])
+  assert.is(await elsewhere, null)
+  assert.is.not((await read)[0], 'v')
+})
+
+withReadOnly('a replica without the agreed time asks a quorum for keys with a TTL', async ({ site, ask }) => {
+  await ask('SET e v PX 60000; HSET h f v; HPEXPIRE h 60000 FIELDS 1 f')
+  site.runner.member.time.now = () => null
+  assert.equal(await ask('GET k'), ['old', 0])
+  for (const text of ['GET e', 'HGET h f']) assert.equal(await ask(text), ['v', 1])
+})
+
 for (const mode of ['READONLY', 'READWRITE']) {
   withReadOnly(`after ${mode}, a read that is carried into the next epoch sees no expired key`, async (fixture) => {
     const { sites, site, ask, sleep } = fixture
@@ -117,7 +136,7 @@ withReadOnly(
   'a replica without the agreed time expires no key by its time from before a jump',
   async ({ site, ask }) => {
     const { time, expiries } = site.runner.member
-    await ask('SET lock v PX 60000')
+    await ask('READWRITE; SET lock v PX 60000')
     expiries.lastKnown = { passedMs: time.passed() + 3_600_000, atMs: Number.POSITIVE_INFINITY }
     time.passed = () => Number.NEGATIVE_INFINITY
     assert.is((await ask('GET lock'))[0], 'v')

@@ -173,9 +173,17 @@ export class Expiries implements TurnPart {
    * @param isRepeated the group is resent, or comes from the previous epoch
    */
   before(group: Uint8Array, isRepeated = false): Uint8Array | null {
+    return this.#expiries.nextMs === Number.POSITIVE_INFINITY ? null : this.#due(group, this.#passedMs(isRepeated))
+  }
+
+  /** Whether others may have expired a key of the group. {@link before} misses that while no majority is heard. */
+  mayBeDue(group: Uint8Array): boolean {
+    if (this.#expiries.nextMs === Number.POSITIVE_INFINITY) return false
+    return this.#due(group, this.#options.time.now() ?? Number.MAX_SAFE_INTEGER) !== null
+  }
+
+  #due(group: Uint8Array, passedMs: number): Uint8Array | null {
     const expiries = this.#expiries
-    if (expiries.nextMs === Number.POSITIVE_INFINITY) return null
-    const passedMs = this.#passedMs(isRepeated)
     if (expiries.nextMs > passedMs) return null
     const commands: Uint8Array[] = []
     const reader = this.#group
