@@ -89,6 +89,11 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: ' && !to.expiries.mayBeDue(group)',
     to: '',
   }),
+  mutant('local read: no key expires without a majority', 'unnoticed cut', {
+    file: 'consensus/node/clients/client-requests.ts',
+    from: '!to.expiries.mayBeDue(group)',
+    to: 'to.expiries.before(group) === null',
+  }),
   mutant('local read: the state may have any age', 'unnoticed cut', {
     file: 'consensus/node/clients/client-requests.ts',
     from: '<= MAX_LOCAL_AGE_MS',

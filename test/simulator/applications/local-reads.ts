@@ -10,6 +10,9 @@ const KEY = `${APP}local`
 const GET = ['GET', KEY]
 const ROUNDS = 4
 
+/** Longer than the time for which a replica that is cut off still expires keys. */
+const LONG_TTL_MS = 400
+
 interface Operation {
   readonly kind: 'write' | 'local' | 'linearizable'
   readonly commands: readonly RedisCommand[]
@@ -58,15 +61,18 @@ export class LocalReads implements Scenario {
       if (mode !== 'local') return read(group, mode, respond, ...rest)
       const { notReady } = runner
       if (notReady !== null) this.#world.counters.add('local reads at a replica that is not ready')
-      for (const key of this.#passedMs.keys()) {
-        if (notReady === null && Buffer.from(group).includes(key)) this.#passedMs.set(key, runner.member.time.passed())
-      }
+      const key = [...this.#passedMs.keys()].find((key) => notReady === null && Buffer.from(group).includes(key))
+      if (key !== undefined) this.#passedMs.set(key, runner.member.time.passed())
+      // A replica that responds at once has asked no majority, so it must not rely on the last confirmed time.
+      let unconfirmedMs = key === undefined ? null : runner.member.time.now()
       const checked: typeof respond = (response) => {
+        if (key !== undefined && unconfirmedMs !== null) this.#passedMs.set(key, unconfirmedMs)
         if (notReady !== null && response.outcome === 'done')
           this.#world.fail(new Violation('Local reads', `replica ${runner.id} serves one while not ready: ${notReady}`))
         respond(response)
       }
       read(group, mode, checked, ...rest)
+      unconfirmedMs = null
     }
   }
 
@@ -116,13 +122,13 @@ export class LocalReads implements Scenario {
   async #readExpiring(client: RedisClient): Promise<void> {
     const { host } = client
     const key = `${APP}${host.unique()}:expiring`
-    const ttlMs = host.random.pick([1, 20])
+    const ttlMs = host.random.chance(0.1) ? LONG_TTL_MS : host.random.pick([1, 20])
     const written = await client.transaction([
       ['SET', key, 'v', 'PX', ttlMs],
       ['PEXPIRETIME', key],
     ])
     if (!Array.isArray(written)) return
-    await host.sleep(ttlMs * host.random.next())
+    await host.sleep(ttlMs === LONG_TTL_MS ? ttlMs : ttlMs * host.random.next())
     this.#passedMs.set(key, Number.NEGATIVE_INFINITY)
     const value = await client.call('GET', key)
     const isExpired = (this.#passedMs.get(key) as number) > written[1]
