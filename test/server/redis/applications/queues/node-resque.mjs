@@ -38,10 +38,13 @@ for (let i = 0; i < 10; i++) {
 const stuck = { timeout: 500, stuckWorkerTimeout: 4000, retryStuckJobs: true }
 run((connection) => {
   const scheduler = new Scheduler({ connection, ...stuck }, jobs)
-  return scheduler.on(
-    'cleanStuckWorker',
-    (_name, failure) => failure?.payload.args && say(`again ${failure.payload.args[0]}`),
-  )
+  // The event `cleanStuckWorker` would miss a retry: it is not emitted if a kill loses the reply to the clean-up.
+  const retry = scheduler.queue.retryAndRemoveFailed.bind(scheduler.queue)
+  scheduler.queue.retryAndRemoveFailed = (failure) => {
+    if (failure.payload.args) say(`again ${failure.payload.args[0]}`)
+    return retry(failure)
+  }
+  return scheduler
 })
 
 const queue = new Queue({ connection: connect() }, jobs)
