@@ -25,7 +25,7 @@ requiring(test, 'packages of scripts/reference')('lists every export of every en
     const missing = names.filter((name) => !page.includes(` id="${name.toLowerCase()}"`))
     assert.equal(missing, [], `missing from the page of ${path}`)
   }
-  assert.match(read('interfaces/epaxos_engine.EngineOptions.html'), 'runtimes that refuse to compile bytes')
+  assert.match(read('interfaces/epaxos_core.EngineOptions.html'), 'runtimes that refuse to compile bytes')
 })
 
 test.run()

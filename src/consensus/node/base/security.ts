@@ -65,7 +65,7 @@ export class Security {
     }
   }
 
-  /** Logs the warnings that are new or were last logged more than {@link REPEAT_MS} ago. */
+  /** Logs the warnings that are new or were last logged more than `REPEAT_MS` ago. */
   logWarnings(nowMs = Date.now()): void {
     for (const warning of this.warnings) {
       if (nowMs - (this.#loggedAtMs.get(warning) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue
