@@ -15,6 +15,10 @@ const BOOTSTRAP_SECONDS = 60
 const UPLOAD = "kubectl exec -i tools -- sh -c 'cat > /backups/epaxos.backup'"
 const READY = 'status.containerStatuses[0].ready'
 
+/** The `--wait` of Helm 4.2 sometimes fails at once, because the StatefulSet is still terminating. */
+const UNINSTALL =
+  'helm uninstall restored --cascade foreground; kubectl wait statefulset restored --for delete --timeout 3m'
+
 /** Backs up a temporary release of one pod, after a client has filled it. */
 async function backUp(namespace: Namespace, fill: string): Promise<void> {
   await namespace.follow('install', ONE_POD)
@@ -43,7 +47,7 @@ test('a truncated backup is fatal, a whole one restores, and pods that lose volu
   for (const i of [0, 1, 2]) await namespace.until(`kubectl logs restored-${i}`, /"corrupt".*truncated at byte 300/)
   assert.equal(await namespace.fields('restored', READY), ['false', 'false', 'false'])
 
-  await namespace.run(`helm uninstall restored --cascade foreground --wait; ${UPLOAD} < epaxos.backup`)
+  await namespace.run(`${UNINSTALL}; ${UPLOAD} < epaxos.backup`)
   await installAndWait(namespace, 'restore')
   assert.is(await namespace.run('kubectl exec restored-2 -- epaxos get greeting'), 'hello')
 
@@ -93,7 +97,7 @@ test('scheduled backups restore, but not over the volumes of an earlier drill', 
   assert.not(files.includes('hourly-0.backup'))
   const [older, newer] = [files[0], files.at(-1)].map((file) => ({ ...ONE_POD, 'epaxos.backup': `${file}` }))
   await namespace.follow('restore', older)
-  await namespace.run('helm uninstall restored --cascade foreground --wait')
+  await namespace.run(UNINSTALL)
 
   await rejects(namespace.follow('restore', { ...newer, '--wait': '--wait --timeout 15s' }), /INSTALLATION FAILED/)
   await namespace.until('kubectl logs restored-0', /"foreign_directory".*was not restored from/)

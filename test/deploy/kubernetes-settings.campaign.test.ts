@@ -32,11 +32,13 @@ test('the pods of a release get different zones, or different nodes if there are
     const release = `release-${releases++}`
     namespace.setValues({ nodeSelector: { pool }, tolerations: [{ operator: 'Exists' }], ...values })
     await namespace.follow('install', { 'install epaxos': `install ${release}`, '--wait': '' })
-    const fields = '{.spec.nodeName}{.status.conditions[?(@.reason=="Unschedulable")].reason}'
+    const fields = '{.spec.nodeName}{.status.conditions[?(@.reason=="Unschedulable")].message}'
     const pods = `kubectl get pods --selector app.kubernetes.io/instance=${release}`
-    const script = `${pods} --output 'jsonpath={range .items[*]}${fields} {end}'`
-    const nodes = await namespace.until(script, /^\S+ \S+ \S+$/)
-    return nodes.replaceAll(`${pool}-`, '').split(' ').sort()
+    const script = `${pods} --output 'jsonpath={range .items[*]}${fields}|{end}'`
+    // A pod is also unschedulable for a moment if the scheduler sees it before its claim.
+    const output = await namespace.until(script, /^(([\w-]+|[^|]*topology spread[^|]*)\|){3}$/)
+    const nodes = output.replaceAll(`${pool}-`, '').split('|', 3)
+    return nodes.map((node) => (node.includes(' ') ? 'Unschedulable' : node)).sort()
   }
   const withNodes = async (zones: readonly string[], body: () => Promise<void>) => {
     const items = zones.flatMap((zone) => [0, 1, 2].map((number) => nodeOf(pool, zone, number)))

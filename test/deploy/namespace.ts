@@ -103,8 +103,10 @@ export class Namespace {
     return untilOutput(() => this.run(script), pattern)
   }
 
-  /** Runs a module in the pod `tools`. It can use `connect` of the client library. */
-  runClient(program: string): Promise<string> {
+  /** Runs a module in the pod `tools`, for the release `epaxos`. It can use `connect` of the client library. */
+  async runClient(program: string): Promise<string> {
+    // kube-proxy routes a Service up to a second after Helm has seen its pods ready.
+    await this.until("kubectl exec tools -- timeout 2 bash -c ': </dev/tcp/epaxos-clients/7000 && echo open'", /open/)
     const head = "import { connect } from 'epaxos/client'"
     return this.run(`kubectl exec -i tools -- node --input-type module <<'END'\n${head}\n${program}\nEND`)
   }
