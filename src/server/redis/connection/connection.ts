@@ -179,6 +179,9 @@ export class RedisConnection implements Wire {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
       this.#account.close()
+      // A timer would retain all that the budget has just stopped counting.
+      this.#probeTimer?.cancel()
+      this.#disconnectTimer?.cancel()
       this.#output.clear()
       this.#guard(() => this.#pipeline.abort())
     })
@@ -439,7 +442,7 @@ export class RedisConnection implements Wire {
     if (isPaused && !this.#isPaused) this.#socket.pause()
     if (!isPaused && this.#isPaused) this.#socket.resume()
     this.#isPaused = isPaused
-    if (isPaused) this.#probeWhilePaused()
+    if (isPaused && this.#socket.writable) this.#probeWhilePaused()
     this.#count()
   }
 
@@ -610,8 +613,13 @@ export class RedisConnection implements Wire {
 
 /** Closes a connection after its pending output, even if the other side never closes its end. */
 export function closeGracefully(socket: ClientSocket, timeoutMs: number, runtime: Runtime): void {
+  if (socket.destroyed) return
   const closeIn = (ms: number) => runtime.after(ms, () => socket.destroy()).unref()
-  socket.once('finish', () => closeIn(CLOSE_MS))
+  const timers = [closeIn(timeoutMs)]
+  socket.once('finish', () => timers.push(closeIn(CLOSE_MS)))
+  // Through the listeners of the socket, a timer retains the whole connection.
+  socket.once('close', () => {
+    for (const timer of timers) timer.cancel()
+  })
   socket.end()
-  closeIn(timeoutMs)
 }

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { Duplex } from 'node:stream'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -268,5 +269,37 @@ test('refuses connections whose fixed cost would leave no room for requests', ()
       ['-ERR max number of clients reached\r\n'],
     )
   }))
+
+for (const [what, input, leave] of [
+  ['ends in a transaction', `multi\r\n${encodeCommand(['set', 'k', VALUE])}`, 'end'],
+  ['ends in a request', `${encodeCommand(['set', 'k', VALUE])}`.slice(0, -10), 'end'],
+  ['ends after its last reply', 'ping\r\n', 'end'],
+  ['is reset while its socket is paused', 'get k\r\n'.repeat(1_000_000), 'reset'],
+] as const) {
+  test(`a connection that ${what} is garbage at once, because the budget no longer counts it`, async () => {
+    const replicas = await Replicas.open({ count: 1 })
+    const options = { host: '127.0.0.1', port: 0, secret: null }
+    // No timer of the port fires, however slow the machine is.
+    const after = (ms: number, action: () => void) => systemRuntime.after(ms + 3_600_000, action).unref()
+    const port = new RedisPort(storeRequestsOf(replicas.replica(0)), options, { ...systemRuntime, after })
+    port.start()
+    const visit = async () => {
+      const client = new CountingClient(port, Buffer.from(input), setImmediate)
+      const { socket } = client
+      await until(() => (leave === 'reset' ? socket.isPaused() : client.sentBytes === input.length), 'the input')
+      if (leave === 'reset') socket.destroy()
+      else socket.push(null)
+      await once(socket, 'close')
+      return new WeakRef(socket)
+    }
+    try {
+      const socket = await visit()
+      await until(() => heapBytes() > 0 && socket.deref() === undefined, 'the collection of the socket', 10_000)
+    } finally {
+      await replicas.close()
+      await port.close()
+    }
+  })
+}
 
 test.run()
