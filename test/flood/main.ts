@@ -169,7 +169,8 @@ try {
   const options = {
     program: () => [process.execPath, values.program],
     before: (_: string, id: number) => (hasCgroups ? (cgroups[id] as Cgroup).prefix : []),
-    flags: hasCgroups ? [] : ['--available-memory-bytes', `${MEMORY_BYTES}`],
+    // Other tests disable the warm-up, but the memory that it leaves behind counts here.
+    flags: ['--warm-up-ms', '10000', ...(hasCgroups ? [] : ['--available-memory-bytes', `${MEMORY_BYTES}`])],
   }
   await LiveCluster.use(options, async (cluster) => {
     const flood = new Flood(cluster, seed)
