@@ -17,6 +17,10 @@ const MIB = 1 << 20
 
 const WAVE_MS = 5000
 
+/** A replica whose execution is this far behind gives up its clients (docs/failover.md). */
+const LAG_MS = 2000
+const SAMPLE_MS = 50
+
 /** After a wave, the replicas have this long to release everything, and to serve again. */
 const RECOVERY_MS = 20_000
 
@@ -149,13 +153,49 @@ function watchBudget({ runner: { budget } }: Site): () => boolean {
   return () => isAbove
 }
 
+/** Measures the lag of a replica from outside, so that its own verdict does not justify a disconnect. */
+class LagWitness {
+  readonly #site: Site
+  readonly #others: readonly Site[]
+  readonly #startMs: number
+  /** How many instances both other members had executed, at the end of each {@link SAMPLE_MS}. */
+  readonly #samples: number[] = []
+  #hasLagged = false
+
+  constructor(site: Site, sites: readonly Site[]) {
+    this.#site = site
+    this.#others = sites.filter((other) => other !== site)
+    this.#startMs = site.process.now()
+  }
+
+  sample(): void {
+    this.#samples.push(Math.min(...this.#others.map(executedBy)))
+    this.#compare()
+  }
+
+  get hasRightlyGivenUp(): boolean {
+    this.#compare()
+    return this.#hasLagged && this.#site.runner.notReady?.startsWith('lagging') === true
+  }
+
+  #compare(): void {
+    const index = Math.floor((this.#site.process.now() - this.#startMs - LAG_MS) / SAMPLE_MS)
+    this.#hasLagged ||= executedBy(this.#site) < (this.#samples[index] ?? 0)
+  }
+}
+
+function executedBy({ runner }: Site): number {
+  return [...runner.member.core.executed.vector].reduce((sum, slot) => sum + slot, 0)
+}
+
 export async function runWave({ sites, sleep }: Sites, plans: readonly CrowdPlan[]): Promise<Figures> {
   const problems = new Set<string>()
   const areAbove = sites.map(watchBudget)
+  const lags = sites.map((site) => new LagWitness(site, sites))
   const start = (plan: CrowdPlan, thinkMs = 0) => {
     const crowd = new SimulatedCrowd(sites[plan.replica] as Site, plan, thinkMs)
     crowd.onDropped = () => {
-      if (crowd.isPrompt && !areAbove[plan.replica]?.())
+      if (crowd.isPrompt && !areAbove[plan.replica]?.() && !lags[plan.replica]?.hasRightlyGivenUp)
         problems.add(`disconnected within the budget: ${describe(plan)}`)
     }
     return crowd
@@ -166,7 +206,10 @@ export async function runWave({ sites, sleep }: Sites, plans: readonly CrowdPlan
   ])
   const crowds = plans.map((plan) => start(plan))
   const connecting = Promise.all(sites.map(timeToConnect))
-  await sleep(WAVE_MS)
+  for (let ms = 0; ms < WAVE_MS; ms += SAMPLE_MS) {
+    await sleep(SAMPLE_MS)
+    for (const lag of lags) lag.sample()
+  }
   const smallGapMs = Math.round(Math.max(...small.map(({ maxGapMs }) => maxGapMs)))
   const goodput = crowds.filter(({ isPrompt }) => isPrompt).map(({ successes }) => successes)
   for (const crowd of [...crowds, ...small]) crowd.close()

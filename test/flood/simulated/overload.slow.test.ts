@@ -229,4 +229,15 @@ test('a wave fails after a planted leak, and after a needless disconnection', ()
     )
   }))
 
+test('a wave fails if a replica gives up a client for a lag that it does not have', () =>
+  withBusySites(1, async (cluster) => {
+    const [{ process, port, runner }] = cluster.sites
+    process.after(4000, () => {
+      Object.defineProperty(runner, 'notReady', { value: 'lagging', configurable: true })
+      for (const { wire } of port.sessions) wire.close()
+      Reflect.deleteProperty(runner, 'notReady')
+    })
+    assert.match((await runWave(cluster, [])).problems.join('\n'), /^disconnected within the budget.*$/)
+  }))
+
 test.run()
