@@ -110,8 +110,11 @@ export async function warmUp(
       }
       const doRareThings = async () => {
         while (requests < RARE_AFTER && !finished.signal.aborted) await pause(RETRY_MS)
-        for (const path of RARE_PATHS)
-          await visit(`http://${HOST}:${firstPort + REPLICAS}${path}`, secret, finished.signal)
+        for (const path of RARE_PATHS) {
+          const url = `http://${HOST}:${firstPort + REPLICAS}${path}`
+          // On a busy machine, a cold replica exceeds the short request timeout.
+          while ((await visit(url, secret, finished.signal)) >= 500) await pause(RETRY_MS)
+        }
       }
       const loads = Array.from({ length: CONNECTIONS }, (_, connection) => {
         const [id, kind] = [connection % REPLICAS, Math.floor(connection / REPLICAS) % KINDS]
@@ -141,14 +144,16 @@ export async function warmUp(
   }
 }
 
-/** Requests a URL, and discards the response. */
-function visit(url: string, secret: string, signal: AbortSignal): Promise<unknown> {
+/** Requests a URL, and discards the response. Resolves with its HTTP status, or with 0 if there is none. */
+function visit(url: string, secret: string, signal: AbortSignal): Promise<number> {
   const options = { headers: { authorization: `Bearer ${secret}` }, agent: false, signal }
+  let status = 0
   const request = get(url, options, (response) => {
+    status = response.statusCode ?? 0
     response.resume()
     setTimeout(() => request.destroy(), VISIT_MS).unref()
   })
-  return new Promise((resolve) => request.on('error', resolve).on('close', resolve))
+  return new Promise((resolve) => request.on('error', () => {}).on('close', () => resolve(status)))
 }
 
 /** The sequential requests of one connection. */

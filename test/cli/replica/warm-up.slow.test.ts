@@ -1,5 +1,7 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
+import type { ClientRequest, IncomingMessage } from 'node:http'
 import { Server, Socket } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -88,6 +90,29 @@ test('connection resets at the end of the warm-up are harmless', async () => {
   } finally {
     Socket.prototype.destroy = destroy
   }
+})
+
+test('a backup that a busy replica refuses is requested again, and the trace follows', async () => {
+  const finished = new AbortController()
+  const paths: string[] = []
+  const onRequest = (message: unknown) => {
+    const { path } = (message as { request: ClientRequest }).request
+    if (path === '/backup' || path === '/events') paths.push(path)
+    if (path === '/events') finished.abort()
+  }
+  const onResponse = (message: unknown) => {
+    const { request, response } = message as { request: ClientRequest; response: IncomingMessage }
+    if (request.path === '/backup') response.statusCode = paths.length === 1 ? 503 : 200
+  }
+  subscribe('http.client.request.start', onRequest)
+  subscribe('http.client.response.finish', onResponse)
+  try {
+    await warmUp({ durability: 'memory', machine: new KeyValueMachine() }, 60_000, finished)
+  } finally {
+    unsubscribe('http.client.request.start', onRequest)
+    unsubscribe('http.client.response.finish', onResponse)
+  }
+  assert.equal(paths, ['/backup', '/backup', '/events'])
 })
 
 test('it ends after enough writes, without a time limit', async () => {
