@@ -12,11 +12,8 @@ const SMALL_HEAP_GROWTH_BYTES = 80 << 20
 const MAX_GROWTH_PERCENT = 400
 const SMALL_HEAP_BYTES = 128 << 20
 
-/**
- * V8 discards optimized code when a major GC finds no object with a shape that the code refers to, and it runs a major
- * GC after a few idle seconds. The next writes would be 50 % slower. These flags retain shapes and code indefinitely.
- */
-const KEPT = ['--retain-maps-for-n-gc=1000000000', '--no-flush-bytecode']
+/** Major GCs would discard a third of the bytecode after the warm-up: that of the paths that have not run since. */
+const KEEP_BYTECODE = '--no-flush-bytecode'
 
 /**
  * V8 runs a minor GC when the new arrays reach four times this size: 32 MiB, as in Node.js 20 and 22. In Node.js 24 the
@@ -26,11 +23,11 @@ const KEPT = ['--retain-maps-for-n-gc=1000000000', '--no-flush-bytecode']
 const EARLY_MINOR_GC = '--scavenger-max-new-space-capacity-mb=8'
 
 /**
- * The memory reducer collects the heap of an idle process, and discards code in spite of {@link KEPT}. From Node.js 22
- * on, its own flag has an effect only on the command line. This is a startup setting: it applies only before the
+ * The memory reducer collects the heap of an idle process, and discards optimized code. Its own flag has an effect only
+ * on the command line, and Node.js 20 does not have this one. This is a startup setting: it applies only before the
  * reducer's first timer, and must never change afterwards.
  */
-const NO_REDUCER = NODE_MAJOR === 20 ? '--no-memory-reducer' : '--memory-reducer-gc-count=0'
+const NO_REDUCER = '--memory-reducer-gc-count=0'
 const STARTUP_MS = 7000
 
 /** In place of the reducer, a collection is forced when the data has shrunk to half its peak, and by this much. */
@@ -49,8 +46,8 @@ const CHECK_INTERVAL_MS = 10_000
  */
 export function tuneV8(dataBytes: () => number, checkIntervalMs = CHECK_INTERVAL_MS): void {
   if (!TESTED_MAJORS.includes(NODE_MAJOR)) return
-  for (const flag of KEPT) setFlagsFromString(flag)
-  if (performance.now() < STARTUP_MS) setFlagsFromString(NO_REDUCER)
+  setFlagsFromString(KEEP_BYTECODE)
+  if (NODE_MAJOR > 20 && performance.now() < STARTUP_MS) setFlagsFromString(NO_REDUCER)
   if (NODE_MAJOR === 24) setFlagsFromString(EARLY_MINOR_GC)
   // The first detached buffer discards all code that uses typed arrays. The engine detaches one whenever it grows.
   const detached = new ArrayBuffer(1)
