@@ -402,6 +402,8 @@ test('a dial whose request arrives in two packets comes up, at the second try at
       const far = connect(target, '127.0.0.1').setNoDelay(true)
       for (const socket of [near, far]) socket.on('error', () => {})
       near.once('close', () => far.destroy())
+      // A pipe does not pass a reset on, and the splitter cannot close while a socket is open.
+      far.once('error', () => near.destroy())
       far.pipe(near)
       if (++dials > 1) return void near.pipe(far)
       near.once('data', (bytes) => {
