@@ -22,6 +22,8 @@ const FIGURES = [
 const AT_SITE = ['site', 'requests', 'failed', 'p50Ms', 'p99Ms']
 const RATE = ['commandsPerSecond', 'p50Ms', 'p99Ms']
 
+const ZONE_FIGURES = ['p50Ms', 'p99Ms', 'cpu0Percent', 'cpu1Percent', 'cpu2Percent']
+
 const expected: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   engine: {
     dependencies: ['engine', 'keysPerInstance', 'keys', 'inFlight', 'nsPerKey'],
@@ -65,19 +67,8 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     sets: ['system', 'clients', 'pipeline', ...RATE, 'cpuMicrosPerCommand'],
   },
   zones: {
-    loads: [
-      'system',
-      'flags',
-      'readsPercent',
-      'rate',
-      'reads',
-      'p50Ms',
-      'p99Ms',
-      'cpu0Percent',
-      'cpu1Percent',
-      'cpu2Percent',
-    ],
-    events: ['system', 'event', 'p50Ms', 'p99Ms'],
+    loads: ['system', 'flags', 'readsPercent', 'rate', 'reads', ...ZONE_FIGURES],
+    events: ['system', 'event', 'rate', ...ZONE_FIGURES],
   },
   rates: { rates: ['system', 'replicas', 'load', 'writesPerSecond', 'p50Ms', 'p99Ms'] },
   density: { memory: ['system', 'dataMb', 'emptyMb', 'anonymousPerByte', 'residentPerByte'] },
