@@ -14,6 +14,17 @@ export const ALLOWANCES: readonly Mutant[] = [
     detector: { by: 'test', file: 'consensus/execution/allowance.test.ts' },
   },
   {
+    name: 'the work of a read does not count towards its turn',
+    patches: [
+      {
+        file: 'consensus/execution/batch-execution.ts',
+        from: '    }\n    return work\n',
+        to: '    }\n    return 0\n',
+      },
+    ],
+    detector: { by: 'test', file: 'server/redis/limits/limits.slow.test.ts' },
+  },
+  {
     name: "simulated limits: a read draws on the group's allowance",
     patches: [
       {

@@ -3,6 +3,7 @@ import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
+import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { until } from '../../../support/until.ts'
@@ -10,6 +11,23 @@ import { Client } from '../compatibility/conversation.ts'
 
 const test = suite('limits per Redis client')
 
+class ObservedStore extends KeyValueMachine {
+  /** The most commands that were applied in one iteration of the event loop. */
+  longestRun = 0
+  #run = 0
+
+  override apply(...args: Parameters<KeyValueMachine['apply']>): void {
+    if (this.#run++ === 0) {
+      setImmediate(() => {
+        this.#run = 0
+      })
+    }
+    this.longestRun = Math.max(this.longestRun, this.#run)
+    super.apply(...args)
+  }
+}
+
+const store = new ObservedStore()
 let replicas: Replicas
 let server: RedisServer
 const clients: Client[] = []
@@ -39,7 +57,7 @@ async function replyTo(one: Client, sent: readonly string[]): Promise<string> {
 }
 
 test.before(async () => {
-  replicas = await Replicas.open({ count: 1 })
+  replicas = await Replicas.open({ count: 1, machine: () => store })
   server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
 })
 test.after.each(() => {
@@ -131,13 +149,13 @@ test('a client that has half-closed its connection still gets its replies', asyn
 })
 
 test('a pipeline of slow commands yields to the event loop', async () => {
-  const [one, other] = [client(), client()]
-  // A turn is limited by time, so the work must fill many turns on a fast machine too.
+  const one = client()
   await one.ask(`mset a ${'ab'.repeat(600)} b ${'ba'.repeat(600)}`)
-  one.write('lcs a b len\r\n'.repeat(600))
-  let turns = 0
-  for (; !one.received.endsWith(':1199'); turns++) await other.ask('ping')
-  assert.ok(turns > 10, `${turns} turns`)
+  store.longestRun = 0
+  one.write('lcs a b len\r\n'.repeat(100))
+  assert.equal(await one.replies(100), Array(100).fill(':1199'))
+  // Work is estimated, so on any machine a group has room for over 50 of these, and the longest turn for 12.
+  assert.ok(store.longestRun > 0 && store.longestRun < 30, `${store.longestRun} commands without yielding`)
 })
 
 test('a pattern that takes long to compare is refused', async () => {
