@@ -7,6 +7,13 @@ import { type Credentials, credentialsOf, isPassword, MAX_PASSWORD_BYTES } from 
 const MAX_WAITING = 1000
 /** The maximum number of queued passwords per address, so that one address cannot fill the queue. */
 const MAX_PER_ADDRESS = 50
+/**
+ * The maximum number of attempts that wait for an identical one. Each retains its connection, even a closed one. One
+ * check may have half of them, which is as many unauthenticated connections as a port keeps open.
+ */
+const MAX_DUPLICATES = 512
+
+const TOO_MANY = 'too many pending password checks'
 
 /**
  * Hashes the plaintext passwords that HTTP and Redis clients send. A hash takes about 200 ms of CPU time. Hashes run in
@@ -17,10 +24,11 @@ export class Passwords {
   readonly #key = randomBytes(32)
   readonly #known = new WeakMap<Credentials, Uint8Array>()
   /** The checks in progress, by address, salt and digest: identical attempts share one check. */
-  readonly #running = new Map<string, Promise<boolean>>()
+  readonly #running = new Map<string, { readonly result: Promise<boolean>; duplicates: number }>()
   /** The queued hashes by address, in round-robin order. */
   readonly #queues = new Map<string, (() => Promise<void>)[]>()
   #waiting = 0
+  #duplicates = 0
   #isHashing = false
 
   isKnown(password: string, credentials: Credentials): boolean {
@@ -37,10 +45,21 @@ export class Passwords {
     const digest = this.#digest(password)
     const name = `${address} ${Buffer.from(credentials.salt).toString('hex')} ${digest.toString('hex')}`
     const running = this.#running.get(name)
-    if (running !== undefined) return running
-    const check = this.#check(password, credentials, address, before).finally(() => this.#running.delete(name))
-    this.#running.set(name, check)
-    return check
+    if (running !== undefined) {
+      // A check takes no more room than it leaves, so that clients with an old password do not crowd out the others.
+      const room = MAX_DUPLICATES - this.#duplicates
+      if (running.duplicates >= room) return Promise.reject(new EpaxosError(ErrorCode.busy, TOO_MANY))
+      running.duplicates++
+      this.#duplicates++
+      return running.result
+    }
+    const result: Promise<boolean> = this.#check(password, credentials, address, before).finally(() => {
+      this.#duplicates -= started.duplicates
+      this.#running.delete(name)
+    })
+    const started = { result, duplicates: 0 }
+    this.#running.set(name, started)
+    return result
   }
 
   /** Derives the stored credentials. Rejects with an `EpaxosError` with code `busy` if the queue is full. */
@@ -63,9 +82,7 @@ export class Passwords {
 
   async #enqueue<Result>(address: string, hash: () => Promise<Result>): Promise<Result> {
     const queue = this.#queues.get(address) ?? []
-    if (this.#waiting >= MAX_WAITING || queue.length >= MAX_PER_ADDRESS) {
-      throw new EpaxosError(ErrorCode.busy, 'too many pending password checks')
-    }
+    if (this.#waiting >= MAX_WAITING || queue.length >= MAX_PER_ADDRESS) throw new EpaxosError(ErrorCode.busy, TOO_MANY)
     this.#waiting++
     this.#queues.set(address, queue)
     return new Promise((resolve, reject) => {

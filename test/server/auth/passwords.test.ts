@@ -43,6 +43,26 @@ test('identical attempts from one address share one hash', async () => {
   assert.ok(passwords.isKnown('right', RIGHT))
 })
 
+test('identical attempts cannot pile up behind a throttled check, and leave room for those of others', async () => {
+  const passwords = new Passwords()
+  // The second round shows that the room is released.
+  for (const password of ['old', 'older']) {
+    let release = () => {}
+    const throttled = new Promise<void>((resolve) => {
+      release = resolve
+    })
+    const countAccepted = async (address: string) => {
+      const checks = Array.from({ length: 300 }, () => passwords.check(password, RIGHT, address, () => throttled))
+      const ends = await Promise.allSettled(checks)
+      assert.ok(ends.every((end) => end.status === 'fulfilled' || end.reason.code === 'busy'))
+      return ends.filter(({ status }) => status === 'fulfilled').length
+    }
+    const accepted = ['a', 'b', 'c'].map(countAccepted)
+    release()
+    assert.equal(await Promise.all(accepted), [257, 129, 65])
+  }
+})
+
 test('an IPv6 /64 network counts as one address', () => {
   for (const address of ['2001:db8:0:7::1', '2001:db8:0:7:a:b:c:d', '2001:db8:0:7:1::']) {
     assert.is(networkOf(address), '2001:db8:0:7')
