@@ -393,7 +393,7 @@ export class ClientWebSockets {
   }
 
   #onRequest(connection: ClientConnection, request: Request): void {
-    const { id, group, consistency, min, ordered } = request
+    const { id, group, consistency, min, tokens, ordered } = request
     const cost = group.length + REQUEST_OVERHEAD_BYTES
     try {
       // Validate the token before executing anything: the response merges it with the replica's token.
@@ -411,7 +411,8 @@ export class ClientWebSockets {
     if (connection.socket === null) return
     const respond = (response: GroupResponse): void => {
       connection.inFlightBytes = less(connection.inFlightBytes, cost, 'bytes of requests')
-      this.#respond(connection, request, response)
+      // The request itself would retain its whole frame, because its group is a view.
+      this.#respond(connection, { id, consistency, min, tokens }, response)
     }
     const { principal, account } = connection
     const requester = { acceptsLargeReplies: false, account }
@@ -419,7 +420,12 @@ export class ClientWebSockets {
     else principal.submit(group, respond, ordered ? { ...requester, stream: 'session' } : requester)
   }
 
-  #respond(connection: ClientConnection, { id, consistency, min, tokens }: Request, response: GroupResponse): void {
+  #respond(
+    connection: ClientConnection,
+    request: Omit<Request, 'type' | 'group' | 'ordered'>,
+    response: GroupResponse,
+  ): void {
+    const { id, consistency, min, tokens } = request
     // Responses to a disconnected client are not even encoded.
     if (connection.socket === null) return
     if (response.outcome !== 'done') {

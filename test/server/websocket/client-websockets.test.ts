@@ -1,9 +1,13 @@
+import { setImmediate as turn } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import * as assert from 'uvu/assert'
 import { systemRuntime } from '../../../src/consensus/base/runtime.ts'
 import { encodeHello, encodeRequest } from '../../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
+import type { Respond } from '../../../src/consensus/node/base/requests.ts'
 import { Scheduler } from '../../../src/consensus/node/flow/scheduler.ts'
 import { type Authenticator, ClientWebSockets } from '../../../src/server/websocket/client-websockets.ts'
 import { putCommand } from '../../../src/store/encoding/commands.ts'
@@ -11,7 +15,7 @@ import { type StoreRequests, storeRequestsOf } from '../../../src/store/requests
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { suite } from '../../support/suite.ts'
 
-const test = suite('fairness between client WebSockets')
+const test = suite('the time and the memory that client WebSockets take')
 
 /** A port on a virtual clock, whose requests get no response. */
 class Port {
@@ -20,12 +24,14 @@ class Port {
   requestMs = 0
   /** The keys of the submitted requests. */
   readonly submitted: string[] = []
+  readonly pending: { readonly frame: WeakRef<ArrayBufferLike>; readonly respond: Respond }[] = []
   readonly paused = new Set<string>()
   readonly due: (() => void)[] = []
   readonly webSockets: ClientWebSockets
 
   constructor(replica: StoreRequests) {
-    const submit = (group: Uint8Array) => {
+    const submit = (group: Uint8Array, respond: Respond) => {
+      this.pending.push({ frame: new WeakRef(group.buffer), respond })
       this.submitted.push(/[a-z]\d+(?=-)/.exec(Buffer.from(group).toString('latin1'))?.[0] as string)
       this.nowMs += this.requestMs
     }
@@ -47,8 +53,11 @@ class Port {
     events.message(encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(0) }), true)
     return (count, bytes) => {
       events.received?.(0, 0)
-      for (let id = 1; id <= count; id++)
-        events.message(encodeRequest(id, encodeGroup([putCommand(`${name}${id}`, '-'.repeat(bytes))])), true)
+      for (let id = 1; id <= count; id++) {
+        const request = encodeRequest(id, encodeGroup([putCommand(`${name}${id}`, '-'.repeat(bytes))]))
+        // The encoder shares its buffer between messages, whereas a socket gives each frame its own.
+        events.message(request.slice(), true)
+      }
     }
   }
 
@@ -59,12 +68,12 @@ class Port {
   }
 }
 
-async function withPort(body: (port: Port, replica: StoreRequests) => void): Promise<void> {
+async function withPort(body: (port: Port, replica: StoreRequests) => void | Promise<void>): Promise<void> {
   const replicas = await Replicas.open({ count: 1 })
   const replica = storeRequestsOf(replicas.replica(0))
   const port = new Port(replica)
   try {
-    body(port, replica)
+    await body(port, replica)
   } finally {
     port.webSockets.close()
     await replicas.close()
@@ -96,6 +105,16 @@ test('while a crowd waits for its turn, a small client passes in each iteration'
       return port.iteration()
     })
     assert.equal(iterations, ['a1 a2 s1', 's1', 's1'])
+  }))
+
+test('a pending request does not retain its frame, which the budget does not count', () =>
+  withPort(async (port) => {
+    port.connect('a')(2, 100_000)
+    assert.is(port.iteration(), 'a1 a2')
+    setFlagsFromString('--expose-gc')
+    await turn()
+    runInNewContext('gc')()
+    assert.not.ok(port.pending[0]?.frame.deref())
   }))
 
 test.run()
