@@ -23,6 +23,7 @@ import { MEMBERS } from './replica/members.ts'
 import { OUTAGES } from './replica/outages.ts'
 import { PROPOSALS } from './replica/proposals.ts'
 import { REGIONS } from './replica/regions.ts'
+import { RESOURCE_USE } from './replica/resources.ts'
 import { STATE_TRANSFER } from './replica/state-transfer.ts'
 import { STREAM_RULES } from './replica/streams.ts'
 import { TIME } from './replica/time.ts'
@@ -48,6 +49,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...CONTRACT,
   ...ALLOWANCES,
   ...COST,
+  ...RESOURCE_USE,
   ...DIVERGENCE,
   ...OUTAGES,
   ...PROPOSALS,
