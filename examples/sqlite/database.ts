@@ -40,7 +40,7 @@ export function transaction(db: DatabaseSync, run: () => object[]): { rows?: obj
   } catch (error) {
     if (db.isTransaction) db.exec('ROLLBACK')
     const { code, errcode = 0, message } = error as Error & { code?: string; errcode?: number }
-    // node:sqlite itself refuses an empty statement, and `:name` beside `@name`, in words that depend on its version.
+    // node:sqlite itself refuses `:name` beside `@name`, in words that depend on its version.
     if (code === 'ERR_INVALID_STATE' || code === 'ERR_INVALID_ARG_VALUE') return { error: 'invalid statement' }
     if (error instanceof Refusal || DETERMINISTIC_ERRORS.includes(errcode % 256)) return { error: message }
     throw error
@@ -49,6 +49,8 @@ export function transaction(db: DatabaseSync, run: () => object[]): { rows?: obj
 
 /** Runs a statement. It ignores parameters that the statement does not have, and refuses to run without one it has. */
 export function execute(db: DatabaseSync, sql: string, parameters: Record<string, SQLInputValue>): object[] {
+  // In Node 24, node:sqlite can corrupt its memory on some other texts.
+  if (!/^\s*[a-z]/i.test(sql)) throw new Refusal('invalid statement: must start with a keyword')
   const statement = db.prepare(sql)
   statement.setAllowUnknownNamedParameters(true)
   // `iterate` binds without running. In the expanded SQL, each parameter that is still unbound then adds a NULL.

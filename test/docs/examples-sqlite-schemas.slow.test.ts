@@ -173,7 +173,7 @@ test('SQLite decides what is a parameter, and no statement stops a replica', () 
     anonymous: 'INSERT INTO t VALUES (?)',
     twoPrefixes: 'INSERT INTO t VALUES (:n + @n)',
     missing: 'INSERT INTO t VALUES (:isNULL)',
-    empty: '-- nothing',
+    noKeyword: '/* first */ INSERT INTO t VALUES (:n)',
     all: 'SELECT group_concat(quote(n)) AS n FROM t',
   }
   return withCluster([{ migration: 'CREATE TABLE t (n DEFAULT NULL)', statements }], async (cluster) => {
@@ -181,7 +181,7 @@ test('SQLite decides what is a parameter, and no statement stops a replica', () 
       assert.equal(await cluster.call(0, name, { n, other: 9 }), { rows: [] }, name)
     assert.equal(await cluster.call(0, 'inComment', { n: null }), { rows: [] })
     assert.match((await cluster.call(0, 'inComment', { other: 9 })).error ?? '', 'missing parameter')
-    for (const name of ['anonymous', 'twoPrefixes', 'missing', 'empty'])
+    for (const name of ['anonymous', 'twoPrefixes', 'missing', 'noKeyword'])
       assert.ok((await cluster.call(0, name, { n: 9 })).error)
     await cluster.expect('all', [{ n: '0,1,2,3,NULL' }])
   })
