@@ -117,8 +117,11 @@ for (const one of some('outages with abandoned writes', CASES, 2)) {
       links.push(proxy)
       return proxy.port
     }
+    // After a stall of a peer, as on a busy machine, a replica takes up to 2.5 s to notice a cut. Until then it is
+    // ready, and rightly replies UNKNOWN to a command that times out.
+    const flags = one.fault === 'cut' ? ['--request-timeout-ms', '3000'] : []
     try {
-      await LiveCluster.use({ via }, (cluster) => run(cluster, far, one))
+      await LiveCluster.use({ via, flags }, (cluster) => run(cluster, far, one))
     } finally {
       await Promise.all([...near, ...far].map((proxy) => proxy.close()))
     }
