@@ -8,6 +8,11 @@ export const RESOURCE_USE: readonly Mutant[] = [
     detector: { by: 'test', file: 'server/redis/limits/budget.slow.test.ts' },
   },
   {
+    name: 'resources: a closed account retains its client',
+    patches: [{ file: 'consensus/node/flow/memory-budget.ts', from: '    account.client = null\n', to: '' }],
+    detector: { by: 'test', file: 'consensus/node/flow/memory-budget.test.ts' },
+  },
+  {
     name: 'resources: any number of identical logins wait for one check',
     patches: [{ file: 'server/auth/passwords.ts', from: 'running.duplicates >= room', to: 'false' }],
     detector: { by: 'test', file: 'server/auth/passwords.test.ts' },

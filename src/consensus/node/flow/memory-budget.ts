@@ -62,8 +62,8 @@ export class Account {
   /** The bytes that it has taken or reserved, and not released. */
   bytes = 0
   isClosed = false
-  /** Null for a part of this process, which cannot be disconnected. */
-  readonly client: BudgetClient | null
+  /** Null for a part of this process, which cannot be disconnected, and after {@link close}. */
+  client: BudgetClient | null
   /** For the budget: its waiting reservation, and those of its replies, of which only the first is in the queue. */
   wanted: Reservation | null = null
   readonly replies: Set<Reservation> = new Set()
@@ -279,7 +279,8 @@ export class MemoryBudget {
 
   take(account: Account, bytes: number): void {
     this.#add(account, bytes)
-    while (account.client !== null && this.#connectionBytes > this.limitBytes) {
+    if (account.client === null) return
+    while (this.#connectionBytes > this.limitBytes) {
       const clients = [...this.#accounts].filter(({ client }) => client !== null)
       this.#disconnect(clients.reduce((largest, other) => (other.bytes > largest.bytes ? other : largest)))
     }
@@ -301,6 +302,8 @@ export class MemoryBudget {
     this.cancel(account)
     this.uploads.end(account)
     this.release(account, account.bytes)
+    // Whatever still refers to the account must not retain the buffers that are no longer counted.
+    account.client = null
     const dismiss = () => {
       while (this.#grant(account.replies));
     }
@@ -433,8 +436,9 @@ export class MemoryBudget {
 
   #disconnect(account: Account): void {
     this.#disconnections++
+    const { client } = account
     account.close()
-    account.client?.disconnect()
+    client?.disconnect()
   }
 }
 

@@ -1,4 +1,7 @@
 import { spawnSync } from 'node:child_process'
+import { setImmediate as turn } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Account, CONNECTION_BYTES, MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
@@ -64,6 +67,20 @@ test('the replies of a client that has left stop waiting, and take no memory', a
   await pass(0)
   assert.not.ok(rooms.some(({ isWaiting }) => isWaiting))
   assert.is(budget.metrics.budgetUsedBytes, full.bytes + CONNECTION_BYTES)
+})
+
+test('a client that leaves after a wait is garbage at once, because its buffers no longer count', async () => {
+  const { connect, ask, pass } = setUp()
+  const [full, gone] = [connect('full', 90), connect('gone')]
+  const client = new WeakRef(gone.client as object)
+  assert.not.ok(ask('gone', gone, 3))
+  full.close()
+  assert.is(await pass(0), '+gone')
+  gone.close()
+  setFlagsFromString('--expose-gc')
+  await turn()
+  runInNewContext('gc')()
+  assert.equal([gone.isClosed, client.deref()], [true, undefined])
 })
 
 test('half-read requests complete one after another, and none is disconnected', async () => {
