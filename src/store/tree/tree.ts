@@ -137,7 +137,7 @@ export class Tree {
       meter.reserve(size + FILLED_ENTRY_BYTES)
       if (end + size + FILLED_ENTRY_BYTES > bytes.length) {
         nodes.appendPacked(bytes, 0, end)
-        const wanted = Math.max(2 * size + FILLED_ENTRY_BYTES, Math.min(2 * end, FILL_BATCH_BYTES))
+        const wanted = Math.max(2 * size + FILLED_ENTRY_BYTES, Math.min(2 * bytes.length, FILL_BATCH_BYTES))
         if (wanted > bytes.length) bytes = new Uint8Array(wanted)
         end = 0
       }
