@@ -43,6 +43,7 @@ const MEMBERS = {
     tls: 0,
     requestTimeoutMs: 0,
     maxCommandWorkMs: 0,
+    workCredit: 0,
     maxCommandMemoryBytes: 0,
     maxReplyBytes: 0,
     sessionTtlMs: 0,

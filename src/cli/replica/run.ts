@@ -202,6 +202,7 @@ async function optionsOf(
     onFailure,
     requestTimeoutMs,
     maxCommandWorkMs,
+    workCredit: settings.workCredit,
     maxCommandMemoryBytes,
     maxReplyBytes,
     sessionTtlMs,

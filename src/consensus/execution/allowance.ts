@@ -77,6 +77,8 @@ export interface GroupAllowance extends Allowance {
   readonly isReplyFinal: boolean
   /** Whether writes get only a small part of `work`. One that needs more halts the group. Default: false. */
   readonly isTrial?: boolean
+  /** Whether a write outside a trial may exceed `work`, on the work credit (group-allowance.ts). Default: false. */
+  readonly hasWorkCredit?: boolean
   /** The most growth that any attempt would get. A write that needs more fails, and does not halt the group. */
   readonly room: number
   /** Whether a write that {@link Excess.isMove} halts the group even above `room`. Default: false. */
@@ -99,6 +101,16 @@ export interface Halt {
   readonly isMove?: true
   /** The next command is a read that has failed its trial. It needs room for a large reply too. */
   readonly isLargeRead?: true
+}
+
+/** A write that has used the work credit, or has failed at one of the {@link CommandLimits}. */
+export interface Overrun {
+  /** The work that it did, in ns. */
+  readonly work: number
+  /** The part of that work above the limit, as a fraction of the full credit. */
+  readonly creditShare: number
+  /** The resource for which it failed; null if it did not. */
+  readonly exceeded: Resource | null
 }
 
 /** What the groups of an instance have used, by their index in the batch. Only its proposer learns this. */

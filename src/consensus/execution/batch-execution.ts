@@ -1,4 +1,4 @@
-import { type ChainStep, type GroupReports, type Halt, RESOURCES, type Resource } from './allowance.ts'
+import { type ChainStep, type GroupReports, type Halt, type Overrun, RESOURCES, type Resource } from './allowance.ts'
 import { complete, consumeForwarded, type StepPosition } from './chains.ts'
 import { GroupAccount } from './group-allowance.ts'
 import { GroupReader } from './group-reader.ts'
@@ -137,6 +137,7 @@ export class BatchExecution {
   forwarder: ForwardListener | null = null
   /** Whether a client still waits for the group at this index of the current batch, which this replica has proposed. */
   hasWaiter: (group: number) => boolean = () => true
+  onOverrun: ((overrun: Overrun, command: Uint8Array) => void) | undefined
   readonly reads = new InstanceReads()
   readonly #machine: StateMachine
   readonly #sessions: SessionRegistry
@@ -476,7 +477,7 @@ export class BatchExecution {
   }
 
   #fail(resource: Resource): number {
-    this.#results?.exceed(resource, this.#account.total)
+    this.#results?.exceed(resource, { ...this.#account.total, work: this.#account.maxWriteWork })
     return 0
   }
 
@@ -491,11 +492,21 @@ export class BatchExecution {
     if (excess !== null) {
       this.#halt = account.haltFor(excess, this.#machine.sizes?.liveBytes ?? 0)
       this.#exceeded = this.#halt === null ? excess.resource : null
+      // A full memory has its own warning, and must not close the credit for the script that frees it.
+      this.#reportOverrun(work, this.#exceeded === 'growth' ? null : this.#exceeded)
       return false
     }
+    if (work > account.total.work) this.#reportOverrun(work, null)
     if (!result.isHalted) return true
     this.#halt = BY_MACHINE
     if (this.#results !== null && result.isCostly) this.halted++
     return true
+  }
+
+  #reportOverrun(work: number, exceeded: Resource | null): void {
+    const creditShare = this.#account.creditShareOf(work)
+    if (creditShare === 0 && exceeded === null) return
+    const { commandStart, commandEnd } = this.#group
+    this.onOverrun?.({ work, creditShare, exceeded }, this.#bytes.subarray(commandStart, commandEnd))
   }
 }

@@ -4,7 +4,7 @@ import type { Engine, Vector } from '../../core/engine/engine.ts'
 import { assert } from '../../core/protocol/assert.ts'
 import type { ExecutedView } from '../../core/protocol/handle.ts'
 import type { Batch } from '../../core/protocol/messages.ts'
-import type { GroupReports } from './allowance.ts'
+import type { GroupReports, Overrun } from './allowance.ts'
 import {
   BatchExecution,
   type Budget,
@@ -57,6 +57,8 @@ interface ExecutorOptions {
    * executes after its component. Without this callback, no change takes effect.
    */
   reconfigure?(membership: Uint8Array): boolean
+  /** Called for each {@link Overrun}, whichever replica has accepted its command. */
+  onOverrun?(overrun: Overrun, command: Uint8Array): void
   /** Called at most once, if the machine's `snapshot` throws while it is called only to compare states. */
   onSnapshotError?(error: Error): void
 }
@@ -135,6 +137,7 @@ export class Executor {
       this.#reconfigure(membership),
     )
     if (options.replyRoom !== undefined) this.#batch.reads.room = options.replyRoom
+    this.#batch.onOverrun = options.onOverrun
     this.#batch.hasWaiter = (group) => options.hasWaiter?.((this.#current as CurrentInstance).slot, group) !== false
   }
 

@@ -24,8 +24,8 @@ const STEP_BYTES = 24
 export const MAX_ALLOWANCE_BYTES: number = STEP_BYTES + ALLOWANCE_BYTES
 
 /** `session` and `step` stand for the two kinds of `StreamPlace`, and exclude each other. */
-const Flag = { allowance: 1, replyIsFinal: 2, session: 4, step: 8, trial: 16, moveRoom: 32 } as const
-const MAX_FLAGS = 63
+const Flag = { allowance: 1, replyIsFinal: 2, session: 4, step: 8, trial: 16, moveRoom: 32, workCredit: 64 } as const
+const MAX_FLAGS = 127
 const PLACES = Flag.session | Flag.step
 
 /** The size of the allowance, by the flags of its group. */
@@ -45,12 +45,12 @@ export function areAllowanceFlags(flags: number): boolean {
  * for {@link MAX_ALLOWANCE_BYTES} after it.
  */
 export function appendAllowance(bytes: Uint8Array, start: number, end: number, allowance: GroupAllowance): number {
-  const { work, memory, reply, growth, room, isReplyFinal, isTrial, hasMoveRoom, stream } = allowance
+  const { work, memory, reply, growth, room, isReplyFinal, isTrial, hasMoveRoom, hasWorkCredit, stream } = allowance
   const limits = (isReplyFinal ? Flag.replyIsFinal : 0) | (isTrial ? Flag.trial : 0) | (hasMoveRoom ? Flag.moveRoom : 0)
   const order = stream === undefined ? 0 : stream === 'session' ? Flag.session : Flag.step
   const at = typeof stream === 'object' ? writeStep(bytes, end, stream) : end
   writeU32(bytes, start, at - start + ALLOWANCE_BYTES)
-  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | limits | order)
+  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | limits | (hasWorkCredit ? Flag.workCredit : 0) | order)
   writeU32(bytes, at, Math.min(Math.ceil(work / 1000), NO_LIMIT))
   writeU32(bytes, at + 4, Math.min(memory, NO_LIMIT))
   writeU32(bytes, at + 8, Math.min(reply, NO_LIMIT))
@@ -95,6 +95,7 @@ export class ReusedAllowance implements GroupAllowance {
   isReplyFinal = false
   isTrial = false
   hasMoveRoom = false
+  hasWorkCredit = false
   stream: StreamPlace | undefined = undefined
 
   /** Decodes the allowance of the group that has these flags and ends at `end`. */
@@ -107,6 +108,7 @@ export class ReusedAllowance implements GroupAllowance {
     this.isReplyFinal = (flags & Flag.replyIsFinal) !== 0
     this.isTrial = (flags & Flag.trial) !== 0
     this.hasMoveRoom = (flags & Flag.moveRoom) !== 0
+    this.hasWorkCredit = (flags & Flag.workCredit) !== 0
     this.room = readLimit(bytes, at + 16)
     if ((flags & Flag.step) !== 0) this.stream = readStep(bytes, at - STEP_BYTES)
     else this.stream = (flags & Flag.session) === 0 ? undefined : 'session'
@@ -123,8 +125,14 @@ const TRIAL_SHARE = 1 / 5
 /** A write with up to this much work, in ns, delays other clients less than its second attempt would. */
 const MIN_TRIAL_WORK = 100_000
 
+/** The multiple that a write gets on credit. */
+const CREDIT_FACTOR = 5
+
+/** The trial and the credit grow with the limit only up to this one, in ns. Unlike a default, it is in the format. */
+const MAX_BASE_WORK = 325e6
+
 function trialWork(maxWork: number): number {
-  return Math.min(Math.max(TRIAL_SHARE * maxWork, MIN_TRIAL_WORK), maxWork)
+  return Math.min(Math.max(TRIAL_SHARE * Math.min(maxWork, MAX_BASE_WORK), MIN_TRIAL_WORK), maxWork)
 }
 
 /** The allowance of a group that has none: expiries, which must always pass. */
@@ -167,15 +175,29 @@ export class GroupAccount {
     return liveBytes - this.#firstLiveBytes
   }
 
+  /** The most work that a write of the group gets, in ns. */
+  get maxWriteWork(): number {
+    const { work, hasWorkCredit } = this.total
+    return hasWorkCredit ? Math.max(CREDIT_FACTOR * Math.min(work, MAX_BASE_WORK), work) : work
+  }
+
+  /** Returns the fraction of the full credit that a write with this much work has used. */
+  creditShareOf(work: number): number {
+    const aboveLimit = Math.min(work, this.maxWriteWork) - this.total.work
+    return aboveLimit > 0 ? aboveLimit / ((CREDIT_FACTOR - 1) * Math.min(this.total.work, MAX_BASE_WORK)) : 0
+  }
+
   /** Returns the allowance of the next write. It is valid until the next call. */
   forWrite(liveBytes: number): Allowance {
     const { total } = this
     const next = this.#next
-    const work = total.isTrial ? trialWork(total.work) : total.work
+    const work = total.isTrial ? trialWork(total.work) : this.maxWriteWork
     next.work = this.#work > WORK_SHARE * total.work ? 0 : work
     next.memory = total.memory
     next.reply = total === UNLIMITED_GROUP ? total.reply : this.replyBytes
-    next.growth = Math.max(total.growth - this.growthAt(liveBytes), 0)
+    // The write that has outgrown its trial gets all the room, so that it need not run once more to learn its growth.
+    const growth = total.isTrial || this.#work > 0 ? total.growth : Math.max(total.growth, total.room)
+    next.growth = Math.max(growth - this.growthAt(liveBytes), 0)
     return next
   }
 

@@ -117,7 +117,7 @@ export class ResultBuffer {
    */
   allowance: Allowance = NO_LIMITS
 
-  /** The most work that any attempt would allow the command, in ns. It is only for diagnostics. */
+  /** The work limit in ns, whatever a trial or the work credit allows this attempt. It is only for diagnostics. */
   maxWork = NO_LIMITS.work
 
   /**

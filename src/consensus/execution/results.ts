@@ -432,14 +432,15 @@ export function excessError(resource: Resource, limit: number): CommandError {
   if (resource === 'growth') return new CommandError(ErrorCode.memoryFull, 'refused', NO_ROOM)
   const isPortLimit = limit === MAX_GROUP_RESULT_BYTES
   const what = {
-    work: `it needs more than ${limit / 1e6} ms of work (see --max-command-work-ms)`,
+    work: `it needs more than ${limit / 1e6} ms of work (see --max-command-work-ms, or CONFIG SET max-command-work-ms)`,
     memory: `it needs more than ${limit} bytes of memory (see --max-command-memory-bytes)`,
     reply: `its reply exceeds ${limit} bytes (${isPortLimit ? 'the limit of this port' : 'see --max-reply-bytes'})`,
   }[resource]
-  return new CommandError(ErrorCode.tooLarge, 'refused', `command too large: ${what}; nothing was changed`)
+  return new CommandError(ErrorCode.tooLarge, 'refused', `command too large: ${what}; this attempt changed nothing`)
 }
 
-const NO_ROOM = 'the write would exceed the memory limit of the cluster (see --memory-limit-bytes); nothing was changed'
+const NO_ROOM =
+  'the write would exceed the memory limit of the cluster (see --memory-limit-bytes); this attempt changed nothing'
 
 function malformed(): EpaxosError {
   return new EpaxosError(ErrorCode.malformed, 'malformed response: failed to decode the command results')

@@ -152,6 +152,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     logger,
     requestTimeoutMs,
     commandLimits: options,
+    workCredit: options.workCredit,
     sessionTtlMs,
     backlogLimitBytes,
     memoryLimitBytes: options.memoryLimitBytes,

@@ -90,6 +90,8 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * Work is estimated, not measured. A command that needs more fails with `too_large`. Default 325.
    */
   readonly maxCommandWorkMs?: number
+  /** Whether a rare write may use five times {@link maxCommandWorkMs}, up to 1,625 ms. Default true. */
+  readonly workCredit?: boolean
   /** Like {@link maxCommandWorkMs}, for the transient memory in bytes. Default 134,217,728 (128 MiB). */
   readonly maxCommandMemoryBytes?: number
   /**
@@ -217,6 +219,7 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   tls: true,
   requestTimeoutMs: true,
   maxCommandWorkMs: true,
+  workCredit: true,
   maxCommandMemoryBytes: true,
   maxReplyBytes: true,
   sessionTtlMs: true,
@@ -287,8 +290,8 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   check(isLimit, `invalid backlogLimitBytes: must be an integer of 0 or more, got ${backlogLimitBytes}`)
   const { upgradeAfterMs = UPGRADE_AFTER_MS } = options
   check(upgradeAfterMs >= 0, `invalid upgradeAfterMs: must be 0 or more, got ${upgradeAfterMs}`)
-  const { forwarding = true, ordered = false } = options
-  for (const [name, value] of Object.entries({ forwarding, ordered }))
+  const { forwarding = true, ordered = false, workCredit = true } = options
+  for (const [name, value] of Object.entries({ forwarding, ordered, workCredit }))
     check(typeof value === 'boolean', `invalid ${name}: must be true or false, got ${typeof value} ${value}`)
   const secret = checkedSecrets(options.secret)
   const { tls = null, advertise = '' } = options
@@ -318,6 +321,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     tls,
     requestTimeoutMs,
     maxCommandWorkMs: commandLimit(options, 'maxCommandWorkMs'),
+    workCredit,
     maxCommandMemoryBytes: commandLimit(options, 'maxCommandMemoryBytes'),
     maxReplyBytes: commandLimit(options, 'maxReplyBytes'),
     sessionTtlMs,

@@ -41,6 +41,7 @@ export function registerRequests(replica: PublicPart, { runner, clientUrls, ...r
   REQUESTS.set(replica, {
     ...rest,
     budget: runner.budget,
+    maxAllowances: runner.maxAllowances,
     drain: runner.drain,
     get id() {
       return replica.id

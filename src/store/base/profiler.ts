@@ -23,7 +23,7 @@ export class CommandProfile {
   /** The keys that were read, by whether they existed. */
   hits = 0
   misses = 0
-  /** The used share of the allowance of work and of memory, in percent; at least 100 if it was exceeded. */
+  /** The used share of the limits on work and on memory, in percent. Only the work credit takes one above 100. */
   workPercent = 0
   memoryPercent = 0
   /** The elapsed time of each operation of a transaction; null for a single command. */
@@ -75,8 +75,8 @@ export class Profiler {
     const profile = executing.profile as CommandProfile
     executing.profile = null
     profile.ms = profile.now() - this.#startMs
-    profile.workPercent = Math.floor((100 * meter.work) / Math.max(work, result.maxWork, 1))
-    profile.memoryPercent = Math.floor((100 * meter.peakMemory) / Math.max(memory, 1))
+    profile.workPercent = Number.isFinite(work) ? Math.floor((100 * Math.min(meter.work, work)) / result.maxWork) : 0
+    profile.memoryPercent = Math.floor((100 * Math.min(meter.peakMemory, memory)) / Math.max(memory, 1))
     result.profile = profile
   }
 }

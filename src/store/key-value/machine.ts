@@ -27,7 +27,7 @@ import { undeliveredOf } from '../commands/streams/consumer-group.ts'
 import { Code, ITEM_HEADER_BYTES, isCall, isList } from '../encoding/commands.ts'
 import { databaseSizes } from '../encoding/databases.ts'
 import { declareKey } from '../encoding/namespaces.ts'
-import { readScript } from '../encoding/script-command.ts'
+import { readScript, TextForm } from '../encoding/script-command.ts'
 import { readCall, writeTime } from '../json/call.ts'
 import { JsonCalls } from '../json/json-calls.ts'
 import type { JsonCommands } from '../json/types.ts'
@@ -44,6 +44,7 @@ import { KeyExpiries } from './expiries.ts'
 import { resultBytes, smallerBranchBytes } from './result-bytes.ts'
 import { captureState, readState, writeState } from './snapshot.ts'
 import { emptyState, liveBytesOf, releaseKeys, replaceState, type StoreState } from './state.ts'
+import { firstScriptOf } from './transaction.ts'
 
 /** @internal The keys of one Redis database. */
 export interface DatabaseTotals {
@@ -84,6 +85,7 @@ export class KeyValueMachine implements StateMachine {
   readonly #makeKeyspace: () => Keyspace
   readonly #state: StoreState
   readonly #applier: Applier
+  readonly #scripts: ScriptRunner | null
   readonly #seeds: Seeds
 
   /**
@@ -102,6 +104,7 @@ export class KeyValueMachine implements StateMachine {
     version?: number,
   ) {
     this.#makeKeyspace = makeKeyspace
+    this.#scripts = scripts
     this.#state = emptyState(makeKeyspace)
     const { keyspace, reserved, users, texts } = this.#state
     this.users = users
@@ -122,9 +125,15 @@ export class KeyValueMachine implements StateMachine {
     const code = bytes[start]
     if (code === Code.data) return { name: definitionAt(bytes, start)?.name }
     const name = Object.entries(Code).find(([, value]) => value === code)?.[0]
-    if (code !== Code.script) return { name }
+    const item = isList(code as number) ? firstScriptOf(bytes, start, end) : bytes.subarray(start, end)
+    const script = item?.[0] === Code.script && readScript(item, ITEM_HEADER_BYTES + readU16(item, 2), item.length)
+    if (!script) return { name }
+    const sha = Buffer.from(script.form === TextForm.name ? script.text : (this.#scripts?.nameOf(script.text) ?? []))
     // The footprint of a script also has keys that no client has named: for the script cache, or made from its seed.
-    return { name, keys: readScript(bytes, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), end)?.keys }
+    return {
+      name: `${code === Code.script ? '' : 'transaction with '}script ${sha.toString('hex')}`,
+      keys: script.keys,
+    }
   }
 
   /** @internal */

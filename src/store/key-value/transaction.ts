@@ -72,6 +72,14 @@ export function applyTransaction(
   if (outcome === ResultOutcome.undeclared) writeMissingScope(result)
 }
 
+/** Returns the first item of a transaction or sequence that is a script; null if there is none. */
+export function firstScriptOf(bytes: Uint8Array, start: number, end: number): Uint8Array | null {
+  for (let at = start + TRANSACTION_HEADER_BYTES; at < end; at = itemEnd(bytes, at)) {
+    if (bytes[at + 4] === Code.script) return bytes.subarray(at + 4, itemEnd(bytes, at))
+  }
+  return null
+}
+
 /** The end of the item whose size is at `at`. */
 function itemEnd(bytes: Uint8Array, at: number): number {
   return at + 4 + readU32(bytes, at)

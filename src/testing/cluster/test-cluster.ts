@@ -16,6 +16,7 @@ import { START_MS } from './process-clock.ts'
 const SHARED = [
   'requestTimeoutMs',
   'maxCommandWorkMs',
+  'workCredit',
   'maxCommandMemoryBytes',
   'maxReplyBytes',
   'sessionTtlMs',

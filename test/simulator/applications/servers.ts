@@ -157,6 +157,7 @@ function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }:
       return runner.forWrites
     },
     budget: runner.budget,
+    maxAllowances: runner.maxAllowances,
     drain: runner.drain,
     // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
     submit(group, respond, requester) {

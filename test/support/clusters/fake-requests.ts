@@ -5,6 +5,7 @@ import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.t
 import { realClock } from '../../../src/consensus/node/base/clock.ts'
 import { Drain } from '../../../src/consensus/node/base/drain.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
+import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
 import type {
   Backup,
   ChangeRequest,
@@ -34,6 +35,7 @@ export function fakeMember(id: number, client = ''): FakeMember {
 /** A fake replica for front ends that need no cluster: it reports what a test sets, and executes every command. */
 export class FakeRequests implements StoreRequests {
   readonly drain = new Drain()
+  readonly maxAllowances = new MaxAllowances()
   id: number | null
   clusterId: string | null = 'c1'
   clientUrl = ''

@@ -8,6 +8,7 @@ import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/eve
 import type { ServerKind } from '../../transport/server.ts'
 import type { Account, MemoryBudget } from '../flow/memory-budget.ts'
 import type { Drain } from './drain.ts'
+import type { MaxAllowances } from './max-allowances.ts'
 import type { Security } from './security.ts'
 
 export { MAX_NOTICE_BYTES } from '../../../core/codec/primitives/limits.ts'
@@ -260,6 +261,8 @@ export interface Requests {
   readonly security: Security
   /** Every port reserves from it what it holds for its clients. */
   readonly budget: MemoryBudget
+  /** The limits on the commands that this replica accepts. */
+  readonly maxAllowances: Pick<MaxAllowances, 'workMs' | 'setWorkMs'>
   /** Every port registers here while it is open. */
   readonly drain: Drain
   /** The member id; null until the replica has joined a cluster. */

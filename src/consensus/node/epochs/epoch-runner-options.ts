@@ -3,6 +3,7 @@ import { START_NONCE_BYTES } from '../../../core/codec/primitives/limits.ts'
 import type { Engine } from '../../../core/engine/engine.ts'
 import type { Membership } from '../../../core/protocol/membership.ts'
 import type { Shares } from '../../../core/protocol/messages.ts'
+import type { CommandLimits } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { Announcement, Identity, Transport } from '../../transport/transport.ts'
@@ -26,6 +27,8 @@ type Shared = Omit<
   | 'shares'
   | 'notices'
   | 'memoryBudget'
+  | 'maxAllowances'
+  | 'workCredit'
 >
 
 export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
@@ -41,6 +44,10 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly transport: Transport
   /** The version that the data directory requires; absent for durability "memory" and in tests. */
   readonly needs?: RequiredVersion
+  /** The limits on each command that this replica accepts; `COMMAND_LIMITS` by default. */
+  readonly commandLimits?: CommandLimits
+  /** See `ReplicaOptions.workCredit`; true by default. */
+  readonly workCredit?: boolean
   /** See `ReplicaOptions.memoryLimitBytes`; by default the highest possible limit. */
   readonly memoryLimitBytes?: number
   /** The shares of this replica's memory; not limited by default. */

@@ -11,8 +11,10 @@ import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
 import { Drain } from '../base/drain.ts'
+import { MaxAllowances } from '../base/max-allowances.ts'
 import type { Backup, BroadcastListener, ChangeRequest, LossListener } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
+import { WorkCredit } from '../base/work-credit.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
@@ -53,7 +55,9 @@ export class EpochRunner {
   readonly memoryLimit: MemoryLimit
   readonly shares: ClusterShares
   readonly budget: MemoryBudget
+  readonly maxAllowances: MaxAllowances
   readonly drain: Drain = new Drain()
+  readonly #workCredit: WorkCredit
   readonly #options: EpochRunnerOptions
   readonly #context: RunnerContext
   /** The live view of this replica that the links and the other parts share. */
@@ -83,6 +87,8 @@ export class EpochRunner {
     this.#options = options
     this.memoryLimit = new MemoryLimit(options.machine, options.logger, options.memoryLimitBytes)
     this.budget = new MemoryBudget(options)
+    this.maxAllowances = new MaxAllowances(options.commandLimits)
+    this.#workCredit = new WorkCredit(options.clock, options.logger, options.workCredit)
     this.shares = new ClusterShares(options.ownShares)
     this.#notices = new NoticeExchange({
       clock: options.clock,
@@ -330,6 +336,8 @@ export class EpochRunner {
       memoryLimit: this.memoryLimit,
       shares: this.shares,
       memoryBudget: this.budget,
+      maxAllowances: this.maxAllowances,
+      workCredit: this.#workCredit,
       drain: this.drain,
       makeEngine: (members) => this.#makeEngine(members),
       epochs: this.#epochs as Epochs,

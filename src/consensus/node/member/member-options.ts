@@ -6,7 +6,6 @@ import type { Epochs, Membership } from '../../../core/protocol/membership.ts'
 import type { CheckpointAsk } from '../../../core/protocol/messages.ts'
 import type { MemberRecord } from '../../../core/protocol/records.ts'
 import type { Timing } from '../../../core/protocol/timing.ts'
-import type { CommandLimits } from '../../execution/allowance.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
@@ -16,8 +15,10 @@ import type { MemberIdentity, MemberTransport } from '../../transport/transport.
 import type { Clock } from '../base/clock.ts'
 import type { Drain } from '../base/drain.ts'
 import type { Logger } from '../base/logger.ts'
+import type { MaxAllowances } from '../base/max-allowances.ts'
 import type { BroadcastListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
+import type { WorkCredit } from '../base/work-credit.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { OpenInitialState } from '../checkpoints/initial-state.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
@@ -72,8 +73,9 @@ export interface MemberOptions {
   readonly logger: Logger
   /** The time after which a pending command fails with outcome `unknown`. */
   readonly requestTimeoutMs: number
-  /** The limits on each command that this member accepts; `COMMAND_LIMITS` by default. */
-  readonly commandLimits?: CommandLimits
+  /** The limits on each command that this member accepts, and the credit beyond them. Both outlive the epoch. */
+  readonly maxAllowances: MaxAllowances
+  readonly workCredit: WorkCredit
   readonly timing?: Timing
   /** See {@link WINDOW}, which is the default. */
   readonly window?: number

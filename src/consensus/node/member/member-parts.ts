@@ -9,8 +9,9 @@ import { LARGE_BATCH_BYTES, MessageType, Refuses } from '../../../core/protocol/
 import { DEFAULT_TIMING } from '../../../core/protocol/timing.ts'
 import type { LongCommandListener } from '../../execution/batch-execution.ts'
 import { Executor } from '../../execution/executor.ts'
+import { commandText } from '../../trace/batch-text.ts'
 import { type Logger, warn } from '../base/logger.ts'
-import { MaxAllowances } from '../base/max-allowances.ts'
+import type { MaxAllowances } from '../base/max-allowances.ts'
 import { BACKLOG_LIMIT_BYTES, SESSION_TTL_MS } from '../base/requests.ts'
 import { ClusterShares } from '../base/shares.ts'
 import { CatchUp } from '../checkpoints/catch-up.ts'
@@ -169,7 +170,7 @@ export abstract class MemberParts implements LongCommandListener {
       isEnabled: options.forwarding ?? true,
       acceptsWrites: () => this.core.refuses(row) === Refuses.nothing && !this.core.isDiskHung,
     })
-    this.maxAllowances = new MaxAllowances(options.commandLimits)
+    this.maxAllowances = options.maxAllowances
     const memoryBudget = options.memoryBudget ?? new MemoryBudget(options)
     this.memoryBudget = memoryBudget
     this.grants = new Reservations(this.memoryLimit, members.members.length)
@@ -201,6 +202,10 @@ export abstract class MemberParts implements LongCommandListener {
         if (instance !== undefined) this.steering.executed(instance, this.executor.counts.commands, clock.now())
       },
       reconfigure: (membership) => this.closesEpoch(membership),
+      onOverrun: (overrun, command) => {
+        // A replay delays no client, and repeats writes that may be days old.
+        if (this.isRunning) options.workCredit.record(overrun, () => commandText(machine, command, 0, command.length))
+      },
       onSnapshotError: ({ message }) => {
         warn(logger, `snapshot() of the state machine failed; states are no longer compared: ${message}`)
       },
@@ -267,6 +272,7 @@ export abstract class MemberParts implements LongCommandListener {
       limits: this.limits,
       sessions: this.executor.sessions,
       grants: this.grants,
+      workCredit: options.workCredit,
       before: (group, isRepeated) => this.expiries.before(group, isRepeated),
       nameParts: (count) => {
         const { slot } = this.core

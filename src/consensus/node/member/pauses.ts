@@ -61,8 +61,10 @@ export class Pauses {
   #beginOutage(gapMs: number): void {
     const member = this.#member
     const { executor, proposals, options } = member
-    const { identity, transport, logger } = options
+    const { identity, transport, logger, workCredit } = options
     logger.warn({ stalledMs: Math.round(gapMs) }, 'process was paused or busy; disconnecting clients and peers')
+    // A proxy may have cut off the reply to a write on credit. Its client would resend it, and cause the next outage.
+    workCredit.close()
     try {
       // A client that gets no response to its long command would resend it for ever.
       if (executor.unfinished !== null && !member.suspended) executor.run(UNLIMITED, 1)

@@ -7,7 +7,7 @@ import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { EVERYTHING, Role } from '../../../store/encoding/roles.ts'
 import { infoOf } from '../admin/info.ts'
 import { type CommandGroup, REPORTED_FLAGS, type RedisCall, type RedisCommand } from '../planning/call.ts'
-import { OK, type Plan, reading, refused, replying } from '../planning/plan.ts'
+import { alone, OK, type Plan, reading, refused, replying } from '../planning/plan.ts'
 import { container, define } from '../planning/table.ts'
 import { NO_TIME, RedisError } from '../resp/errors.ts'
 import { Statistics } from '../state/statistics.ts'
@@ -38,7 +38,7 @@ export const SERVER: CommandGroup = {
     define(['shutdown', -1, 'no_multi'], ['[NOSAVE | SAVE]', 'Not supported.'], () => refused(NO_SHUTDOWN)),
     container('config', 'Reads and changes Redis settings.', [
       define(['get', -2, 'any_user'], ['pattern [pattern …]', 'Returns the settings that match.'], configGet),
-      define(['set', -3, 'sensitive'], ['name value [name value …]', 'Changes maxmemory or the slow log.'], configSet),
+      define(['set', -3, 'sensitive'], ['name value [name value …]', 'Changes a limit or the slow log.'], configSet),
       define(['resetstat', 1], ['', 'Resets the counters of INFO on this replica.'], resetStatistics),
       define(['rewrite', 1], ['', 'No-op: there is no Redis configuration file.'], () => OK),
     ]),
@@ -147,7 +147,7 @@ function configGet(call: RedisCall): Plan {
 function configSet(call: RedisCall): Plan {
   if (call.count % 2 === 0) throw new RedisError("ERR wrong number of arguments for 'config|set' command")
   const changes = call.args.slice(1).map((_, at) => call.text(at + 1))
-  return replying((out) => {
+  return alone((out) => {
     for (let at = 0; at < changes.length; at += 2) {
       changeSetting(call.port, changes[at] as string, changes[at + 1] as string)
     }

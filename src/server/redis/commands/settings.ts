@@ -1,3 +1,4 @@
+import { COMMAND_LIMIT_RANGES } from '../../../consensus/execution/allowance.ts'
 import { DATABASES } from '../../../store/encoding/databases.ts'
 import type { Port } from '../planning/call.ts'
 import { RedisError } from '../resp/errors.ts'
@@ -53,6 +54,7 @@ export function settingsOf({ host, port, settings, replica, slowLog, maxConnecti
     bind: host,
     port: String(port),
     maxmemory: String(replica.metrics().memoryLimitBytes ?? 0),
+    'max-command-work-ms': String(replica.maxAllowances.workMs),
     'slowlog-log-slower-than': String(slowLog.thresholdUs),
     'slowlog-max-len': String(slowLog.maxLength),
     ...(Number.isFinite(maxConnections) && { maxclients: String(maxConnections) }),
@@ -72,7 +74,9 @@ export function changeSetting(port: Port, name: string, value: string): void {
   if (Object.hasOwn(WITHOUT_EFFECT, known)) port.settings.set(known, value)
   else if (known === 'slowlog-log-slower-than') port.slowLog.thresholdUs = integer(-1, Number.MAX_SAFE_INTEGER)
   else if (known === 'slowlog-max-len') port.slowLog.maxLength = integer(0, MAX_SLOW_LOG_LENGTH)
-  else if (known === 'maxmemory') {
+  else if (known === 'max-command-work-ms') {
+    port.replica.maxAllowances.setWorkMs(integer(0, COMMAND_LIMIT_RANGES.maxCommandWorkMs[1]) || null)
+  } else if (known === 'maxmemory') {
     const [, digits, unit = ''] = /^(\d+)(b|kb?|mb?|gb?)?$/i.exec(value) ?? []
     if (digits === undefined) throw failure('argument must be a memory value')
     const bytes = Math.min(Number(digits) * (UNITS[unit.toLowerCase()] ?? 1), Number.MAX_SAFE_INTEGER)

@@ -580,7 +580,7 @@ export class RedisConnection implements Wire {
     if (response?.outcome === 'refused' && response.message === PAUSED) return this.hangUp()
     if (group.onlyPops && this.#options.port.replica.notReady === PAUSED) return this.hangUp()
     this.#pipeline.beginReplies(flight)
-    this.#write(group.reply(response, this.#options.out, this.#recorder))
+    this.#write(group.reply(response, this.#options.out, this.#recorder, this.#options.port.replica))
   }
 
   /** Writes replies within this turn's time budget, then continues in the next turn. All are sent together. */

@@ -1,6 +1,6 @@
 import { encodeGroup, MAX_GROUP_BYTES } from '../../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../consensus/execution/results.ts'
-import type { GroupResponse, Requester } from '../../../consensus/node/base/requests.ts'
+import { type GroupResponse, OUTAGE_SILENCE_MS, PAUSED, type Requester } from '../../../consensus/node/base/requests.ts'
 import { latin1 } from '../../../core/base/bytes.ts'
 import type { CommandProfile } from '../../../store/base/profiler.ts'
 import {
@@ -35,6 +35,11 @@ export const PLAN_BYTES = 512
 
 /** This retry of a script with undeclared keys may access all keys, so it is the last one. */
 const LAST_RETRY = 3
+
+/** An attempt that took this long is the cause of the outage that follows it. */
+const LONG_ATTEMPT_MS = OUTAGE_SILENCE_MS / 2
+
+const INTERRUPTED = 'TRYAGAIN the command paused the replica, and needs another attempt; this attempt changed nothing'
 
 const NONE: readonly CommandResult[] = []
 
@@ -194,7 +199,12 @@ export class PlanGroup {
   /**
    * Writes the replies, yielding after each plan that {@link isLong}. Stops at the first plan that needs a follow-up.
    */
-  *reply(response: GroupResponse | null, out: RespWriter, recorder: CallRecorder): Generator<void, FollowUp | null> {
+  *reply(
+    response: GroupResponse | null,
+    out: RespWriter,
+    recorder: CallRecorder,
+    replica: Pick<StoreRequests, 'notReady'>,
+  ): Generator<void, FollowUp | null> {
     const isBegun = this.plans[0]?.isBegun === true
     const error =
       response === null || response.outcome === 'done'
@@ -213,9 +223,16 @@ export class PlanGroup {
         fail(plan, error, out)
       } else {
         executed += advance(results, plan)
-        recorder.executed(this.profiles[executed - 1] ?? null, results.status === Status.applied)
+        const profile = this.profiles[executed - 1] ?? null
+        recorder.executed(profile, results.status === Status.applied)
         const followUp = this.#writeResult(at, results, out)
-        if (followUp !== null) return followUp
+        if (followUp !== null) {
+          if (isBegun || (profile?.ms ?? 0) < LONG_ATTEMPT_MS || replica.notReady !== PAUSED) return followUp
+          // The connection is about to close. Without a reply, its client could resend the command for ever.
+          fail(plan, INTERRUPTED, out)
+          recorder.replied(out.errorPrefixAt(replyStart))
+          return { plans: followUp.plans.slice(1), reason: 'step' }
+        }
       }
       const errorPrefix = out.errorPrefixAt(replyStart)
       if (plan.rest !== undefined) yield* plan.rest(out, recorder)

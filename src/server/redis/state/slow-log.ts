@@ -67,5 +67,5 @@ function shortened(arg: Buffer): string {
 }
 
 function limitNote(percent: number, flag: string): string[] {
-  return percent < NEAR_LIMIT_PERCENT ? [] : [`... (used ${Math.min(percent, 100)}% of ${flag})`]
+  return percent < NEAR_LIMIT_PERCENT ? [] : [`... (used ${percent}% of ${flag})`]
 }

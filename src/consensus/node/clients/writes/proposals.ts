@@ -11,6 +11,7 @@ import type { Metrics } from '../../../metrics/metrics.ts'
 import { MaxAllowances } from '../../base/max-allowances.ts'
 import { ANY_REQUESTER, REPLICA_ITSELF, type Requester, type Respond } from '../../base/requests.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
+import type { WorkCredit } from '../../base/work-credit.ts'
 import { MemoryBudget } from '../../flow/memory-budget.ts'
 import type { BatchQueue, QueuedBatch } from './batches/batch-queue.ts'
 import { OWN_BATCH_BYTES } from './batches/large-writes.ts'
@@ -36,8 +37,9 @@ export interface UnexecutedGroup {
 
 export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 'sessions'> {
   readonly limits: WriteLimits
-  /** By default the standard limits apply, and growth is not limited. */
+  /** By default the standard limits apply without credit, and growth is not limited. */
   readonly maxAllowances?: MaxAllowances
+  readonly workCredit?: WorkCredit
   readonly grants?: GrowthGrants
   readonly memoryBudget?: MemoryBudget
 }
@@ -72,7 +74,7 @@ export class Proposals implements TurnPart {
       const { bytes, flightMs } = this.proposer.room
       return { bytes: Math.min(bytes, MAX_WAITING_BYTES / 2) - this.#waitingBytes, flightMs }
     }
-    this.#allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants)
+    this.#allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants, options.workCredit)
     this.#resends = new Resends({
       ...options,
       maxAllowances,
@@ -288,11 +290,9 @@ export class Proposals implements TurnPart {
     this.responses.joinable.clear()
   }
 
-  /** Responds to all that has executed. Remote clients also get the results of their partly executed groups. */
+  /** Responds to all that has executed. The halted groups of remote clients end, with the results so far. */
   respondToExecuted(): void {
-    for (const entry of this.#resends.parked) {
-      if (entry.completed > 0 && entry.requester.origin === undefined) this.#resends.giveUp(entry, BUSY)
-    }
+    for (const entry of this.#resends.parked) if (entry.requester.origin === undefined) this.#resends.defer(entry)
     this.responses.run(UNLIMITED)
   }
 

@@ -2,6 +2,7 @@ import type { GroupAllowance } from '../../../../execution/allowance.ts'
 import { ReusedAllowance } from '../../../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import type { MaxAllowances } from '../../../base/max-allowances.ts'
+import type { WorkCredit } from '../../../base/work-credit.ts'
 import type { MemoryBudget } from '../../../flow/memory-budget.ts'
 import type { Entry } from './entry.ts'
 import { type GrowthGrants, UNLIMITED_GRANT } from './memory-limit.ts'
@@ -20,14 +21,22 @@ export class AttemptAllowances {
   readonly #memory: MemoryBudget
   readonly #wake: () => void
   readonly #grants: GrowthGrants
+  readonly #credit: WorkCredit | undefined
   readonly #allowance = new ReusedAllowance()
 
   /** @param wake called when an attempt that waits for the memory budget can be made */
-  constructor(max: MaxAllowances, memory: MemoryBudget, wake: () => void, grants = UNLIMITED_GROWTH) {
+  constructor(
+    max: MaxAllowances,
+    memory: MemoryBudget,
+    wake: () => void,
+    grants = UNLIMITED_GROWTH,
+    credit?: WorkCredit,
+  ) {
     this.#memory = memory
     this.#wake = wake
     this.#max = max
     this.#grants = grants
+    this.#credit = credit
   }
 
   /**
@@ -51,6 +60,7 @@ export class AttemptAllowances {
     const allowance = this.#allowance
     allowance.work = work
     allowance.isTrial = remainder?.isExpensive !== true
+    allowance.hasWorkCredit = !allowance.isTrial && this.#credit?.waitMs === 0
     allowance.memory = memory
     allowance.reply = reply - resultBytes
     allowance.isReplyFinal = resultBytes === 0

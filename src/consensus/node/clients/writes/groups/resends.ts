@@ -127,6 +127,11 @@ export class Resends {
     this.#options.settle(entry, response)
   }
 
+  /** Ends a parked group with its results so far, and leaves the rest to its clients. */
+  defer(entry: Entry): void {
+    this.#finish(entry, Status.deferred)
+  }
+
   /** Queues the attempts that can run. */
   turn(): void {
     for (const stream of this.#stalled) {

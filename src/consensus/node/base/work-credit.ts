@@ -1,0 +1,55 @@
+import type { Overrun } from '../../execution/allowance.ts'
+import type { Clock } from './clock.ts'
+import type { Logger } from './logger.ts'
+
+/** The time in which a replica earns the full credit, and for which a long pause closes it. */
+const REFILL_MS = 5 * 60_000
+
+/** A write that fails on credit may be endless, and is likely to be sent again. It closes the credit for this long. */
+const FAILURE_MS = 25 * 60_000
+
+const LOG_INTERVAL_MS = 10_000
+
+/**
+ * Decides whether this replica lets a write exceed the work limit, so that the script which clears a queue's backlog
+ * can pass, and long pauses stay rare. Every replica pays for each such write, wherever it was granted. The credit
+ * outlives epochs, and is not replicated: execution depends only on `GroupAllowance.hasWorkCredit`.
+ */
+export class WorkCredit {
+  readonly #clock: Pick<Clock, 'now'>
+  readonly #logger: Logger
+  /** From when the balance is positive, in ms. It is full {@link REFILL_MS} later. */
+  #positiveFromMs = Number.NEGATIVE_INFINITY
+  #closedUntilMs: number
+  /** When each message was last logged, in ms. */
+  readonly #loggedMs = new Map<string, number>()
+
+  constructor(clock: Pick<Clock, 'now'>, logger: Logger, isEnabled = true) {
+    this.#clock = clock
+    this.#logger = logger
+    this.#closedUntilMs = isEnabled ? 0 : Number.POSITIVE_INFINITY
+  }
+
+  /** The time until a write can get the credit, in ms; 0 if it can now. */
+  get waitMs(): number {
+    return Math.max(Math.max(this.#positiveFromMs, this.#closedUntilMs) - this.#clock.now(), 0)
+  }
+
+  /** Pays for a write that has executed here, and logs it. The debt is never more than one full credit. */
+  record({ work, creditShare, exceeded }: Overrun, describe: () => string): void {
+    const nowMs = this.#clock.now()
+    const positiveFromMs = Math.max(this.#positiveFromMs, nowMs - REFILL_MS) + creditShare * REFILL_MS
+    this.#positiveFromMs = Math.min(positiveFromMs, nowMs + REFILL_MS)
+    if (creditShare > 0 && exceeded !== null) this.close(FAILURE_MS)
+    const message = exceeded === null ? 'write used the work credit' : `write refused: it exceeds the ${exceeded} limit`
+    if (nowMs < (this.#loggedMs.get(message) ?? Number.NEGATIVE_INFINITY) + LOG_INTERVAL_MS) return
+    this.#loggedMs.set(message, nowMs)
+    const fields = { command: describe(), workMs: Math.round(work / 1e6), creditInMs: Math.round(this.waitMs) }
+    this.#logger.warn(fields, message)
+  }
+
+  /** Grants no credit for this many ms from now, or until an earlier closure ends. */
+  close(ms = REFILL_MS): void {
+    this.#closedUntilMs = Math.max(this.#closedUntilMs, this.#clock.now() + ms)
+  }
+}
