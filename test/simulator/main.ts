@@ -25,6 +25,7 @@ import { checkCost } from './cost/cost.ts'
 import { checkDrawnDegradation } from './cost/degraded.ts'
 import { checkLargeValues, drawLargeValues } from './cost/large-values.ts'
 import { checkOutage, drawOutage } from './failover/failover.ts'
+import { checkLongRequest, drawLongRequest } from './failover/resending-client.ts'
 import { withLimits, withShares } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
 import { drawOptions, type Options } from './options.ts'
@@ -86,7 +87,7 @@ const MANY_SEEDS = 50
 /** A seed that is a multiple of this also checks the cost of pipelines, and in turn that of large values or a fault. */
 const COST_EVERY = 10
 
-/** A seed that is a multiple of this also checks a failover. */
+/** A seed that is a multiple of this also checks a failover, and the reply to a long command. */
 const FAILOVER_EVERY = 4
 
 const engines = ENGINES[values.engine]
@@ -127,7 +128,7 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
   for (; series.runs < seeds; at++) {
     if (!isWanted(altered(drawOptions(at, durationMs)))) continue
     if (at % COST_EVERY === 0 && !(await passes(at, checkCosts(at)))) otherFailures++
-    if (at % FAILOVER_EVERY === 0 && !(await passes(at, checkOutage(drawOutage(at))))) otherFailures++
+    if (at % FAILOVER_EVERY === 0 && !(await passes(at, checkOutages(at)))) otherFailures++
     const outcome = await series.run(at)
     if (seeds === 1) return one(outcome, engines)
     if (outcome.failure !== null) {
@@ -157,6 +158,11 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
 async function checkCosts(seed: number): Promise<void> {
   await checkCost(seed)
   await (seed % (2 * COST_EVERY) === 0 ? checkLargeValues(drawLargeValues(seed)) : checkDrawnDegradation(seed))
+}
+
+async function checkOutages(seed: number): Promise<void> {
+  await checkOutage(drawOutage(seed))
+  await checkLongRequest(drawLongRequest(seed))
 }
 
 async function passes(seed: number, check: Promise<unknown>): Promise<boolean> {

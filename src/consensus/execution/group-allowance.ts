@@ -195,9 +195,10 @@ export class GroupAccount {
     next.work = this.#work > WORK_SHARE * total.work ? 0 : work
     next.memory = total.memory
     next.reply = total === UNLIMITED_GROUP ? total.reply : this.replyBytes
-    // The write that has outgrown its trial gets all the room, so that it need not run once more to learn its growth.
-    const growth = total.isTrial || this.#work > 0 ? total.growth : Math.max(total.growth, total.room)
-    next.growth = Math.max(growth - this.growthAt(liveBytes), 0)
+    const grown = this.growthAt(liveBytes)
+    // Outside a trial, one write may cross the grant, so that a long one does not run only to learn its growth.
+    const growth = total.isTrial || grown > total.growth ? total.growth : Math.max(total.growth, total.room)
+    next.growth = Math.max(growth - grown, 0)
     return next
   }
 

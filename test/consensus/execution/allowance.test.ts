@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { GroupAllowance } from '../../../src/consensus/execution/allowance.ts'
 import { withoutAllowance } from '../../../src/consensus/execution/group-allowance.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
@@ -32,6 +33,34 @@ test('a group halts when its writes have used their share of work, and no work i
   assert.is(pair.run(groupOf(needs), groupOf([{}])), 'applied applied deferred deferred | applied')
   assert.is(pair.machine.work, 9001)
   assert.equal([...pair.responder.executor.reports.halts], [[0, { reason: 'work', needed: 1 }]])
+})
+
+const MS = 1e6
+
+for (const [limitMs, trialMs, creditMs] of [
+  [100, 20, 500],
+  [325, 65, 1625],
+  [1000, 65, 1625],
+  [7000, 65, 7000],
+] as const) {
+  test(`with a limit of ${limitMs} ms, a trial has ${trialMs} ms, and a write on credit ${creditMs} ms`, () => {
+    const around = (ms: number, allowance: Partial<GroupAllowance>) =>
+      new Pair().run(...[0, 1].map((more) => groupOf([{ work: ms * MS + more }], { work: limitMs * MS, ...allowance })))
+    assert.is(around(trialMs, {}), 'applied | deferred')
+    assert.is(around(limitMs, { isTrial: false }), 'applied | exceeded:work')
+    assert.is(around(creditMs, { isTrial: false, hasWorkCredit: true }), 'applied | exceeded:work')
+  })
+}
+
+test('the work credit enlarges neither the share of a pipeline nor the limit of a read', () => {
+  const onCredit = { isTrial: false, hasWorkCredit: true }
+  assert.is(new Pair().run(groupOf([{ work: 6001 }, {}], onCredit)), 'applied deferred')
+  assert.is(new Pair().run(groupOf([{ reads: true, work: 8001 }], onCredit)), 'exceeded:work')
+})
+
+test('outside a trial, one write may grow beyond the grant, as far as there is room', () => {
+  const needs = [{ growth: 500 }, { growth: 4501 }, { growth: 4000 }, { growth: 1 }]
+  assert.is(new Pair().run(groupOf(needs, { room: 5000, isTrial: false })), 'applied exceeded:growth applied deferred')
 })
 
 test('writes draw reply and growth from their group, and what one frees the next may use', () => {

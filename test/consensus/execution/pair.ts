@@ -14,6 +14,7 @@ const USUAL: GroupAllowance = {
   reply: 1000,
   growth: 1000,
   isReplyFinal: true,
+  isTrial: true,
   room: Number.POSITIVE_INFINITY,
   stream: undefined,
 }

@@ -3,6 +3,7 @@ import type { Mutant } from '../mutant.ts'
 const [MEMBER, WRITES] = ['consensus/node/member', 'consensus/node/clients/writes']
 
 const FAILOVER_TEST = 'simulator/failover/failover.slow.test.ts'
+const RESENDING_TEST = 'simulator/failover/resending-client.slow.test.ts'
 
 function mutant(name: string, file: string, from: string, to = '', test = FAILOVER_TEST): Mutant {
   return { name, patches: [{ file, from, to }], detector: { by: 'test', file: test } }
@@ -48,6 +49,20 @@ export const OUTAGES: readonly Mutant[] = [
     `${MEMBER}/pauses.ts`,
     'aheadMs > this.#aheadMs ? aheadMs - this.#aheadMs : 0',
     '0',
+  ),
+  mutant(
+    'outage: a halted attempt gets no response',
+    `${WRITES}/proposals.ts`,
+    'this.#resends.defer(entry)',
+    'continue',
+    RESENDING_TEST,
+  ),
+  mutant(
+    'outage: an interrupted command gets no reply',
+    'server/redis/planning/group.ts',
+    '>= OUTAGE_SILENCE_MS / 2',
+    '< 0',
+    RESENDING_TEST,
   ),
   mutant('outage: lag is no outage', `${MEMBER}/member-parts.ts`, 'this.giveUpClients(LAGGING)'),
   mutant('outage: a free batch keeps its abandoned groups', `${WRITES}/proposer.ts`, 'this.#awaited(taken)', 'taken'),

@@ -16,7 +16,7 @@ import type { Random } from '../../support/random.ts'
 import { ReleaseWatch } from '../checks/release-watch.ts'
 import { Violation } from '../checks/violation.ts'
 import { type Corruption, CorruptJournal } from '../faults/corrupt-journal.ts'
-import { budgetOf, limitsOf, pressBudget, sharesOf } from '../faults/limits.ts'
+import { budgetOf, liftWhenHealed, limitsOf, pressBudget, sharesOf } from '../faults/limits.ts'
 import { RunWatch } from '../observers/run-watch.ts'
 import type { WatchedMember } from '../observers/watched-member.ts'
 import { stream } from '../options.ts'
@@ -193,6 +193,7 @@ export class ReplicaRun {
         handlers.stopped(error)
       },
     })
+    liftWhenHealed(world, this.runner.maxAllowances)
     pressBudget(world, this.runner.budget, this.process, stream(options.seed, `budget ${id} ${number}`))
     const { requests } = this.runner
     const begin = requests.begin.bind(requests)

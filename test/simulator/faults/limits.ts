@@ -2,7 +2,6 @@ import type { CommandLimits } from '../../../src/consensus/execution/allowance.t
 import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
 import type { EpochRunnerOptions } from '../../../src/consensus/node/epochs/epoch-runner-options.ts'
 import type { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
-import type { Member } from '../../../src/consensus/node/member/member.ts'
 import type { Shares } from '../../../src/core/protocol/messages.ts'
 import type { Random } from '../../support/random.ts'
 import type { SimulatedProcess } from '../cluster/process.ts'
@@ -80,8 +79,8 @@ export function limitsOf({ options: { limits }, healed }: World, id: number): Pa
 
 const DEFAULT_ALLOWANCES = new MaxAllowances()
 
-/** Makes a member use the default limits for commands once the faults have ended. */
-export function liftWhenHealed(world: World, { maxAllowances }: Member): void {
+/** Makes a replica use the default limits for commands once the faults have ended. */
+export function liftWhenHealed(world: World, maxAllowances: MaxAllowances): void {
   const small = maxAllowances.of.bind(maxAllowances)
   maxAllowances.of = (requester) => (world.healed ? DEFAULT_ALLOWANCES.of(requester) : small(requester))
 }

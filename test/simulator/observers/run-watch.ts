@@ -145,6 +145,8 @@ export class RunWatch {
   count(): void {
     const { counters } = this.#world
     this.#member?.count()
+    const { exceeded } = this.#run.runner.maxAllowances
+    for (const [what, count] of Object.entries(exceeded)) counters.add(`commands refused: ${what}`, count)
     if (this.#checkpointing) counters.add('checkpoints that a crash interrupts')
     const { isReleased, hasFailed } = this.#run.releases
     if (isReleased && !hasFailed) counters.add('loads that a crash interrupts')

@@ -12,7 +12,6 @@ import { MAX_SLOTS_AHEAD } from '../../../src/core/protocol/ranges.ts'
 import type { Sent } from '../../support/clusters/cluster.ts'
 import { Violation } from '../checks/violation.ts'
 import type { World } from '../cluster/world.ts'
-import { liftWhenHealed } from '../faults/limits.ts'
 import { WatchedEngine } from './watched-engine.ts'
 import type { WatchedRun, Watcher } from './watcher.ts'
 
@@ -65,7 +64,6 @@ export class WatchedMember {
     this.#world.sweeps.watch(executor.sessions, () => !this.#of.isOvertaken())
     this.#watched = this.#watcher.startRun(this.#of.row, core, this.#of.isOwn)
     this.#watchState(core, this.#watched)
-    liftWhenHealed(this.#world, this.#parts)
     this.#watchFullForwarding(this.#parts)
     const batchToExecute = core.batchToExecute.bind(core)
     let [instance, copies] = [{ epoch: this.members.epoch, row: 0, slot: 0 }, 0]
@@ -146,7 +144,7 @@ export class WatchedMember {
   count(): void {
     if (this.#parts === null) return
     const { counters, options } = this.#world
-    const { core, executor, reads, proposals, maxAllowances } = this.#parts
+    const { core, executor, reads, proposals } = this.#parts
     const { fast, slow, recovered, recoveries, falseSuspicions } = core.counts
     counters.addAll(Object.entries({ fast, slow, recovered, recoveries }))
     counters.add('false suspicions', falseSuspicions)
@@ -155,7 +153,6 @@ export class WatchedMember {
     counters.add('reads that waited for an unknown payload', core.counts.readsBlocked)
     for (const [what, count] of Object.entries(reads.counts)) counters.add(`reads: ${what}`, count)
     for (const [why, count] of Object.entries(proposals.load.resends)) counters.add(`groups halted: ${why}`, count)
-    for (const [what, count] of Object.entries(maxAllowances.exceeded)) counters.add(`commands refused: ${what}`, count)
     counters.add('commands forwarded', proposals.load.forwardedCommands)
     counters.add('own copies of forwarded batches', proposals.load.forwardingFallbacks)
     counters.add('instances truncated', core.counts.truncatedInstances)

@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { CommandLimits } from '../../../src/consensus/execution/allowance.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
+import type { Logger } from '../../../src/consensus/node/base/logger.ts'
 import type { EngineKind } from '../../../src/consensus/node/base/requests.ts'
 import { Replica } from '../../../src/embedded/replica.ts'
 import { type ClientServer, serveClients } from '../../../src/server/http/server.ts'
@@ -32,6 +33,7 @@ export interface ReplicasOptions {
   /** The key-value store by default. */
   readonly machine?: () => StateMachine
   readonly onFailure?: (error: Error) => void
+  readonly logger?: Logger
   /** The replicas reach each other through proxies, so that {@link Replicas.cutOff} works. */
   readonly proxies?: boolean
 }
@@ -103,6 +105,7 @@ export class Replicas {
       requestTimeoutMs,
       ordered: this.#options.ordered ?? false,
       ...this.#options.commandLimits,
+      ...(this.#options.logger && { logger: this.#options.logger }),
       forwarding: this.#options.forwarding ?? true,
       ...(availableMemoryBytes === undefined ? {} : { availableMemoryBytes }),
       server: runningServer().kind,

@@ -37,9 +37,6 @@ export const FIVE_SITES_MS = [
   [92, 26, 226, 142, 0],
 ]
 
-/** A test fails if it takes this much virtual time. */
-const MAX_MS = 600_000
-
 /** What the cluster has spent on an action. */
 export interface Cost<Result> {
   readonly result: Result
@@ -142,20 +139,33 @@ export interface Sites extends Pick<PausableCluster, 'network'> {
 export interface SitesOptions extends PausableOptions {
   readonly requestTimeoutMs?: number
   readonly memoryLimitBytes?: number
+  readonly storeOf?: (id: number, process: SimulatedProcess) => KeyValueStore
+  /** The test fails if it takes this much virtual time. */
+  readonly maxMs?: number
 }
 
 /** Runs `body` with ready sites, by default three, and no faults. Virtual time advances whenever `body` waits. */
 export async function withSites(
   body: (sites: Sites) => Promise<void>,
-  { roundTripMs = ROUND_TRIP_MS, requestTimeoutMs = 5000, memoryLimitBytes = 1 << 30, ...others }: SitesOptions = {},
+  {
+    roundTripMs = ROUND_TRIP_MS,
+    requestTimeoutMs = 5000,
+    memoryLimitBytes = 1 << 30,
+    storeOf = () => new KeyValueStore(),
+    maxMs = 600_000,
+    ...others
+  }: SitesOptions = {},
 ): Promise<void> {
   await prepareLua()
-  const machines = roundTripMs.map(() => new KeyValueStore())
-  const machineOf = (id: number) => machines[id] as KeyValueStore
+  const machines: KeyValueStore[] = []
+  const machineOf = (id: number, process: SimulatedProcess) => {
+    machines[id] = storeOf(id, process)
+    return machines[id]
+  }
   const run = async (cluster: PausableCluster) => {
     const { time, members, network } = cluster
     const siteOf = (id: number) =>
-      new Site(cluster, id, machineOf(id), Math.min(...(roundTripMs[id] as number[]).toSpliced(id, 1)))
+      new Site(cluster, id, machines[id] as KeyValueStore, Math.min(...(roundTripMs[id] as number[]).toSpliced(id, 1)))
     const sites = roundTripMs.map((_, id) => siteOf(id)) as [Site, Site, Site]
     const sleep = (ms: number) => new Promise<void>((resolve) => time.after(ms, resolve))
     for (const { memoryLimit } of members) memoryLimit.setOwn(memoryLimitBytes)
@@ -166,7 +176,7 @@ export async function withSites(
         hasEnded = true
       })
     time.unsettled++
-    const ran = time.run(time.now + MAX_MS, () => hasEnded)
+    const ran = time.run(time.now + maxMs, () => hasEnded)
     await Promise.all([ended, ran.then((isInTime) => assert.ok(isInTime, 'the test does not end'))])
     time.unsettled--
   }

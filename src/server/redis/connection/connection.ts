@@ -11,8 +11,9 @@ import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
 import { CallRecorder, PendingCall } from '../planning/call-recorder.ts'
 import { planOf } from '../planning/execute.ts'
-import type { FollowUp, PlanGroup } from '../planning/group.ts'
+import { type FollowUp, isLongAttempt, type PlanGroup } from '../planning/group.ts'
 import { alone, type Plan, refused } from '../planning/plan.ts'
+import { INTERRUPTED } from '../resp/errors.ts'
 import {
   type Args,
   CHUNK_BYTES,
@@ -578,7 +579,10 @@ export class RedisConnection implements Wire {
     if (isLost && this.#options.port.replica.notReady !== null) return this.hangUp()
     // After a long pause, the client may have failed over: its input is discarded, and its pops are put back.
     if (response?.outcome === 'refused' && response.message === PAUSED) return this.hangUp()
-    if (group.onlyPops && this.#options.port.replica.notReady === PAUSED) return this.hangUp()
+    if (group.onlyPops && this.#options.port.replica.notReady === PAUSED) {
+      if (group.profiles.some(isLongAttempt)) this.#send(Buffer.from(`-${INTERRUPTED}\r\n`.repeat(group.plans.length)))
+      return this.hangUp()
+    }
     this.#pipeline.beginReplies(flight)
     this.#write(group.reply(response, this.#options.out, this.#recorder, this.#options.port.replica))
   }

@@ -21,7 +21,7 @@ import {
 import type { StoreRequests } from '../../../store/requests.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
-import { discarded, failed, missing, NO_TIME, notDone, OUT_OF_MEMORY, RedisError } from '../resp/errors.ts'
+import { discarded, failed, INTERRUPTED, missing, NO_TIME, notDone, OUT_OF_MEMORY, RedisError } from '../resp/errors.ts'
 import { COPIES, COST_BYTES } from '../resp/parser.ts'
 import type { CallRecorder } from './call-recorder.ts'
 import { asOne, cachingBytes, type Plan, refused, replyOf } from './plan.ts'
@@ -35,11 +35,6 @@ export const PLAN_BYTES = 512
 
 /** This retry of a script with undeclared keys may access all keys, so it is the last one. */
 const LAST_RETRY = 3
-
-/** An attempt that took this long is the cause of the outage that follows it. */
-const LONG_ATTEMPT_MS = OUTAGE_SILENCE_MS / 2
-
-const INTERRUPTED = 'TRYAGAIN the command paused the replica, and needs another attempt; this attempt changed nothing'
 
 const NONE: readonly CommandResult[] = []
 
@@ -227,8 +222,7 @@ export class PlanGroup {
         recorder.executed(profile, results.status === Status.applied)
         const followUp = this.#writeResult(at, results, out)
         if (followUp !== null) {
-          if (isBegun || (profile?.ms ?? 0) < LONG_ATTEMPT_MS || replica.notReady !== PAUSED) return followUp
-          // The connection is about to close. Without a reply, its client could resend the command for ever.
+          if (isBegun || !isLongAttempt(profile) || replica.notReady !== PAUSED) return followUp
           fail(plan, INTERRUPTED, out)
           recorder.replied(out.errorPrefixAt(replyStart))
           return { plans: followUp.plans.slice(1), reason: 'step' }
@@ -259,6 +253,11 @@ export class PlanGroup {
     fail(plan, missing(status, plan.reads, result), out)
     return null
   }
+}
+
+/** Whether an attempt took so long that it counts as the cause of an outage that follows it. */
+export function isLongAttempt(profile: CommandProfile | null | undefined): boolean {
+  return (profile?.ms ?? 0) >= OUTAGE_SILENCE_MS / 2
 }
 
 /** Advances to the result of a plan's store command. Returns the number of results that the plan has. */

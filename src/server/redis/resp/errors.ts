@@ -36,6 +36,9 @@ export function discarded(error: string): string {
 
 export const NO_TIME = 'TRYAGAIN the replicas have not agreed on the time yet'
 
+/** The reply to a command whose own outage keeps it from completing. Without one, clients would resend it for ever. */
+export const INTERRUPTED = 'TRYAGAIN the command paused the replica for too long; this attempt changed nothing'
+
 /** The RESP error for a group that returned no results. */
 export function notDone(response: Exclude<GroupResponse, { outcome: 'done' }>): string {
   return response.outcome === 'unknown' ? unknown(response.message) : errorText(response)
