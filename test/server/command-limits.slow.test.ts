@@ -1,8 +1,10 @@
+import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../src/client/index.ts'
 import { MAX_RESULTS_BYTES } from '../../src/consensus/codec/limits.ts'
 import { ResultReader, ResultWriter, Status } from '../../src/consensus/execution/results.ts'
+import { SILENT } from '../../src/consensus/node/base/logger.ts'
 import { resolveOptions } from '../../src/consensus/node/options.ts'
 import type { CommandError } from '../../src/core/base/errors.ts'
 import { KeyValueStore } from '../../src/embedded/key-value-store.ts'
@@ -44,7 +46,7 @@ test('a command above a limit changes nothing, and its error names the flag', as
     redis.write(`${script('while true do end')}${script("return #string.rep('x', 3e6)")}`)
     redis.write(`setrange large 2000 x\r\ngetdel large\r\nget large\r\nexists k large\r\n`)
     const replies = await redis.replies(6)
-    assert.match(replies[0] as string, /^-ERR command too large: .* 100 ms .*--max-command-work-ms/)
+    assert.match(replies[0] as string, /^-ERR command too large: .* 500 ms .*--max-command-work-ms/)
     assert.match(
       replies[1] as string,
       /^-ERR command too large: .* 2097152 bytes .*--max-command-memory-bytes/,
@@ -66,6 +68,38 @@ test('a command above a limit changes nothing, and its error names the flag', as
     assert.match(await response.text(), /too_large.*--max-reply-bytes/)
     assert.is(await replica.get('k'), null)
     assert.equal(replica.metrics().exceeded, { work: 1, memory: 1, reply: 7, growth: 0 })
+  })
+})
+
+test('the log names a script that uses the work credit or is refused, and CONFIG SET lets it pass', async () => {
+  const lines: string[] = []
+  const logger = {
+    ...SILENT,
+    warn: (fields: object, message: string) => lines.push(`${message} ${Object.values(fields)[0]}`),
+  }
+  await withCluster({ count: 1, commandLimits: { maxCommandWorkMs: 2 }, logger }, async (_, redis) => {
+    const text = 'for i = 1, ARGV[1] do end return 1'
+    const sha = createHash('sha1').update(text).digest('hex')
+    assert.is(await redis.ask(`eval "${text}" 1 k 800000`), ':1')
+    redis.write(`multi\r\nset other v\r\nevalsha ${sha} 1 k 4000000\r\nexec\r\n`)
+    assert.match(
+      (await redis.replies(4))[3] as string,
+      /10 ms .*CONFIG SET max-command-work-ms.*this attempt changed nothing/,
+    )
+    assert.match(await redis.ask(`evalsha ${sha} 1 k 4000000`), /more than 2 ms/)
+    assert.equal(
+      lines.filter((line) => line.startsWith('write')),
+      [
+        `write used the work credit script ${sha}, key k`,
+        `write refused: it exceeds the work limit transaction with script ${sha}, key k`,
+      ],
+    )
+    for (const value of ['-1', '1.5', '3600001', 'x']) {
+      assert.match(await redis.ask(`config set max-command-work-ms ${value}`), /^-ERR CONFIG SET failed/)
+    }
+    assert.is(await redis.ask('config set max-command-work-ms 200'), '+OK')
+    assert.match(await redis.ask('config get max-command-work-ms'), / 200$/)
+    assert.is(await redis.ask(`evalsha ${sha} 1 k 4000000`), ':1')
   })
 })
 

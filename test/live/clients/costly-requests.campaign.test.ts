@@ -29,7 +29,7 @@ function range(first: number, count: number, words: (at: number) => readonly str
   return Array.from({ length: count }, (_, at) => words(first + at)).flat()
 }
 
-/** A cluster whose replicas have a small heap. */
+/** A cluster whose replicas have a small heap, and no work credit. */
 class Target {
   /** The command with which each connection begins. */
   login = ['ping']
@@ -40,7 +40,7 @@ class Target {
   }
 
   static use(body: (target: Target) => Promise<void>): Promise<void> {
-    return LiveCluster.use(SMALL_HEAP, (cluster) => body(new Target(cluster)))
+    return LiveCluster.use({ ...SMALL_HEAP, flags: ['--no-work-credit'] }, (cluster) => body(new Target(cluster)))
   }
 
   /** Sends a command to a replica, and returns its reply. */

@@ -73,8 +73,8 @@ test('no client fails during long writes and a long read, and a restart replays 
     await cluster.converged()
   }))
 
-test('no client fails during a script that uses its whole allowance', () =>
-  LiveCluster.use({}, (cluster) => {
+test('no client fails during a script that uses its whole allowance, without the work credit', () =>
+  LiveCluster.use({ flags: ['--no-work-credit'] }, (cluster) => {
     const runScript = async () => {
       assert.match(await ask(cluster, 0, 'eval "while true do end" 1 k'), /^-ERR .*--max-command-work-ms/)
     }

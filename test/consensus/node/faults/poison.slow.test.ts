@@ -241,14 +241,15 @@ test('a command of the store has its name, and one of another machine its first 
   assert.is(textOf(plain, Uint8Array.of(1, 2, 3, 255, 5)), '5 bytes starting with 0x010203ff')
 })
 
-test('a script is described by the keys that it declares, not by the other keys of its footprint', () => {
+test('a script is described by its SHA-1 and the keys that it declares, not by the rest of its footprint', () => {
   const textOf = (...names: string[]) => {
     const [text, keys] = [Buffer.from('return 1'), names.map((name) => Buffer.from(name))]
     const settings = { database: 0, seed: 7, version: 2, isReadOnly: false, form: TextForm.kept } as const
     const command = scriptCommand({ text, keys, args: [Buffer.from('secret')], ...settings })
     return commandText(new KeyValueStore(), command, 0, command.length)
   }
-  assert.equal([textOf('a'), textOf()], ['script, key a', 'script'])
+  const name = 'script e0e1f9fabfc9d4800c877a703b823ac0578ff8db'
+  assert.equal([textOf('a'), textOf()], [`${name}, key a`, name])
 })
 
 test.run()
