@@ -101,6 +101,15 @@ groups:
           summary: >-
             Requests to {{ $labels.instance }} end with an unknown outcome: check for slow disks, slow networks and
             process pauses
+      - alert: EpaxosCommandsOverLimit
+        expr: >-
+          increase(epaxos_commands_over_limit_total{resource=~"work|memory"}[10m]) > 2.5
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            {{ $labels.instance }} keeps refusing commands for their {{ $labels.resource }}, so a queue may be stuck:
+            see "A script is refused again and again" in docs/troubleshooting.md
       - alert: EpaxosCheckpointFailed
         expr: >-
           increase(epaxos_checkpoint_failures_total[1h]) > 0

@@ -23,6 +23,10 @@ tests:
         values: 0x10
       - series: epaxos_responses_total{job="e",instance="b",outcome="refused",code="busy"}
         values: 0+60x10
+      - series: epaxos_commands_over_limit_total{job="e",instance="a",resource="work"}
+        values: 0 0 1x8
+      - series: epaxos_commands_over_limit_total{job="e",instance="b",resource="work"}
+        values: 0+2x10
       - series: epaxos_checkpoint_failures_total{job="e",instance="b"}
         values: 0 0 1x8
       - series: epaxos_clock_offset_seconds{job="e",instance="a"}
@@ -59,6 +63,8 @@ tests:
           - labels: '{alertname="EpaxosEpochLagging", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosOverloaded", instance="b"}'
+            value: 1
+          - labels: '{alertname="EpaxosCommandsOverLimit", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosCheckpointFailed", instance="b"}'
             value: 1
