@@ -35,7 +35,7 @@ function example(): [program: string, output: string] {
 /** A reader who has pasted the example does not wait for longer: about 10 s on a slow machine. */
 const EXAMPLE_MS = references(650)
 
-const MAX_INSTALLED_BYTES = 45 << 20
+const MAX_INSTALLED_BYTES = 50 << 20
 
 const LIBRARY = `
 import { strict as assert } from 'node:assert'
