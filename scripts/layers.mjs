@@ -87,7 +87,10 @@ const LAYERS = {
   'store/json': storePart('base', 'encoding', 'keyspace'),
   'store/commands': storePart('base', 'encoding', 'tree', 'keyspace', 'users', 'json'),
   'store/scripting': storePart('base', 'encoding', 'keyspace', 'commands'),
-  'store/scripting/lua': [['store/base/meter.ts', 'store/scripting/script-texts.ts'], NODE],
+  'store/scripting/lua': [
+    within('store', 'base/meter.ts', 'commands/handler/scores.ts', 'scripting/script-texts.ts'),
+    NODE,
+  ],
   'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'json', 'commands', 'scripting'),
   'store/requests.ts': [['consensus/node', ...within('store', 'users', 'key-value')]],
 

@@ -128,8 +128,8 @@ export class ScriptHost {
     for (let index = 1; index <= count; index++) {
       const type = stack.type(index)
       if (type === Type.string) args.push(stack.bytes(index))
-      // A number keeps all its digits, which `tostring` would not.
-      else if (type === Type.number) args.push(fromLatin1(memory.numberText(stack.number(index), 17)))
+      // A number keeps all its digits, which `tostring` would not. Adding 0 turns -0 into 0, as Redis does.
+      else if (type === Type.number) args.push(fromLatin1(memory.shortestText(stack.number(index) + 0, '-nan')))
       else return WRONG_ARGUMENT
       memory.spend((args[index - 1] as Uint8Array).length)
     }

@@ -1,3 +1,4 @@
+import { scoreText } from '../../commands/handler/scores.ts'
 import { HEAP_END, luaWasm, STACK_BOTTOM, STACK_TOP } from './generated/lua-wasm.ts'
 import { isShortInteger, parseDecimal, parseShortDecimal, significant } from './numbers.ts'
 
@@ -205,6 +206,12 @@ export class LuaMemory {
   numberText(number: number, digits: number): string {
     this.spend(isShortInteger(number, digits) ? INTEGER_WORK : FLOAT_WORK)
     return significant(number, digits)
+  }
+
+  /** Formats a number as the shortest text that reads back the same, or as `nan` if it is NaN, and charges for it. */
+  shortestText(number: number, nan: string): string {
+    this.spend(Number.isSafeInteger(number) ? INTEGER_WORK : FLOAT_WORK)
+    return Number.isNaN(number) ? nan : scoreText(number)
   }
 
   /** Writes a string of one-byte characters and a terminating zero. */

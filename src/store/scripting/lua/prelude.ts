@@ -4,7 +4,7 @@ export const MAY_RUN = 'acl_check_cmd'
 /**
  * The Lua code that prepares the environment of scripts. It takes the libraries of host.ts, and returns the functions
  * `run` and `compile`. Scripts see the same globals as in Redis, except for `collectgarbage` and `gcinfo`. The error
- * messages are those of Redis 7.0.
+ * messages are those of Redis.
  */
 export const PRELUDE = String.raw`
 local libraries = ...
@@ -62,7 +62,7 @@ end
 function redis.log(level, ...)
   if select('#', ...) == 0 then fail('redis.log() requires two arguments or more.') end
   if not tonumber(level) then fail('First argument must be a number (log level).') end
-  if not (tonumber(level) > -1 and tonumber(level) < 4) then fail('Invalid debug level.') end
+  if not (tonumber(level) > -1 and tonumber(level) < 4) then fail('Invalid log level.') end
 end
 
 function redis.setresp(...)

@@ -118,7 +118,7 @@ export class ResultWriter {
     if (this.#has(table, 'err', Type.string)) this.#line('-')
     else if (this.#has(table, 'ok', Type.string)) this.#line('+')
     else if (this.#has(table, 'double', Type.number)) {
-      const text = stack.memory.numberText(stack.number(-1), 17)
+      const text = stack.memory.shortestText(stack.number(-1), 'nan')
       this.#out.text(this.#isResp3 ? `,${text}\r\n` : `$${text.length}\r\n${text}\r\n`)
     } else if (this.#has(table, 'big_number', Type.string)) {
       this.#line(this.#isResp3 ? '(' : `$${stack.length(-1)}\r\n`)

@@ -19,7 +19,7 @@ const test = suite('the effect of scripts')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  12: '342063f5c0d077ccd5c1cea4f3444c58',
+  12: '24ad613e839c19f975e1e045fbe87d1e',
 }
 
 const CHANGED =

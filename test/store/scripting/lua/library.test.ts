@@ -65,7 +65,35 @@ test('arguments reach commands with all their digits and bytes', () => {
     args: [Uint8Array.of(0, 255, 13, 10)],
     call,
   })
-  assert.equal(sent, ['set', 'k', '0.10000000000000001', '1000000000000000', '1.2345678901234567e+19', '\0\xff\r\n'])
+  assert.equal(sent, ['set', 'k', '0.1', '1000000000000000', '12345678901234567000', '\0\xff\r\n'])
+})
+
+test('a number has its shortest form as an argument and as a double, as in Redis 8', () => {
+  const call: Input['call'] = ([text = []]) => Buffer.from(`+${Buffer.from(text)}\r\n`)
+  for (const [number, argument, double = argument] of [
+    ['19.99', '19.99'],
+    ['1e17', '100000000000000000'],
+    ['-2^62', '-4611686018427387904'],
+    ['5e18', '5e+18'],
+    ['2^63', '9223372036854776000'],
+    ['1e21', '1e+21'],
+    ['1e-7', '1e-7'],
+    ['12345.1234567', '1.23451234567e+4'],
+    ['tonumber("-0")', '0', '-0'],
+    ['1/0', 'inf'],
+    ['-1/0', '-inf'],
+    ['0/0', '-nan', 'nan'],
+  ]) {
+    const program = `return {redis.call(${number}), {double = ${number}}}`
+    assert.is(reply(program, { call, version: 3 }), `*2 +${argument} ,${double}`)
+  }
+})
+
+test('cjson.null has the same text as in Redis on Linux', () => {
+  assert.is(reply('return tostring(cjson.null)'), '$15 userdata: (nil)')
+  assert.is(reply("return tostring(cjson.decode('[null]')[1])"), '$15 userdata: (nil)')
+  assert.is(error('error(cjson.null)'), '-ERR userdata: (nil) at @user_script:1.')
+  assert.match(reply('return tostring({})'), /table: 0x[0-9a-f]+$/)
 })
 
 test('numbers are written like %.17g', () => {

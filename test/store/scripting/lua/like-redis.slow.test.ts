@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Interpreter } from '../../../../src/store/scripting/lua/interpreter.ts'
+import { LocalClient } from '../../../server/redis/local-client.ts'
 import { RealRedis, redisBinary } from '../../../server/redis/real-redis.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { requiring } from '../../../support/requirements.ts'
@@ -42,5 +43,33 @@ for (const kind of ['encodeJson', 'decodeJson', 'pack', 'unpack', 'struct', 'num
     }
   })
 }
+
+withRedis('increments by Lua numbers store the same values', async () => {
+  const script = `redis.call('hincrbyfloat', KEYS[1], 'price', 19.99) redis.call('incrby', KEYS[2], 1e17)
+    return {redis.call('hget', KEYS[1], 'price'), redis.call('get', KEYS[2])}`
+  const command = ['eval', script, '2', 'hash', 'counter']
+  assert.equal([String(new LocalClient().ask(command))], await (redis as RealRedis).ask([command]))
+})
+
+withRedis('random numbers reach commands with the same value, and nearly always as the same text', async () => {
+  const seed = freshSeed()
+  const random = new Random(seed)
+  const script = "redis.call('set', KEYS[1], tonumber(ARGV[1])) return {ok = redis.call('get', KEYS[1])}"
+  const commands = Array.from({ length: 10 * SCRIPTS }, () => {
+    const digits = Array.from({ length: 1 + random.below(17) }, () => random.below(10)).join('')
+    const range = random.pick([20, 290])
+    return ['eval', script, '1', 'k', `${random.pick(['', '-'])}${digits}e${random.below(2 * range) - range}`]
+  })
+  const replies = await (redis as RealRedis).ask(commands)
+  const client = new LocalClient()
+  let different = 0
+  for (const [at, command] of commands.entries()) {
+    const [own, real] = [String(client.ask(command)), replies[at] as string]
+    assert.is(Number(own.slice(1)), Number(real.slice(1)), `seed ${seed}: ${command.at(-1)}`)
+    if (own !== real) different++
+  }
+  // Redis uses the Grisu2 algorithm, which misses the shortest form of a few numbers.
+  assert.ok(different < commands.length / 50, `seed ${seed}: ${different} of ${commands.length} texts differ`)
+})
 
 test.run()

@@ -6,7 +6,7 @@ import { Client } from '../../../server/redis/compatibility/conversation.ts'
 import { volume } from '../../../support/volumes.ts'
 import { run } from './runs.ts'
 
-const test = suite('Lua counts like that of Redis 7.0.15')
+const test = suite('Lua counts like that of Redis 8.8')
 
 /** Expressions, and below each one what it gives for these numbers, on a processor of type x86-64. */
 const FILE = new URL('numbers.txt', import.meta.url)
