@@ -7,16 +7,19 @@ import type { CommandDefinition } from '../../src/store/commands/handler/definit
 export interface Shape {
   /** The number of elements of each collection. */
   readonly count: number
-  /** The minimum size of an element. */
-  readonly bytes: number
+  /** The minimum sizes of the elements in bytes, which they take in turn. */
+  readonly lengths: readonly number[]
 }
+
+/** The lengths of ObjectIds, UUIDs, SHA-256 digests and small documents: each alone, and all mixed. */
+export const REAL_LENGTHS: readonly Shape['lengths'][] = [[24], [36], [64], [300], [24, 36, 64, 300]]
 
 /** The time at which all commands run, in ms since 1970. */
 export const NOW_MS = 1_700_000_000_000
 
 /** Elements are numbers, so that `SORT` accepts them. Large ones differ only at the end, which is the worst case. */
-export function element({ bytes }: Shape, index: number): string {
-  return String(index + 1).padStart(bytes, '0')
+export function element({ lengths }: Shape, index: number): string {
+  return String(index + 1).padStart(lengths[index % lengths.length] as number, '0')
 }
 
 /** Returns the argument for one of `total` occurrences of a placeholder. */

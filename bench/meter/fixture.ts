@@ -31,9 +31,9 @@ const FILLS: { readonly [type: string]: (run: Run, key: string, shape: Shape, in
   },
   // Only the largest shape is dense. The elements differ from those of the calls, so that `PFADD` has to write.
   hyperloglog: (run, key, _shape, at) => run('pfadd', key, `${key}${at}`),
-  // A string is as long as all elements together.
-  string: (run, key, shape, at) => {
-    if (at === 0) run('append', key, '1'.repeat(Math.min(MAX_VALUE_BYTES >>> 1, shape.count * shape.bytes)))
+  // A string has room for all elements.
+  string: (run, key, { count, lengths }, at) => {
+    if (at === 0) run('append', key, '1'.repeat(Math.min(MAX_VALUE_BYTES >>> 1, count * Math.max(...lengths))))
   },
 }
 
@@ -55,7 +55,7 @@ export class Fixture {
     for (let at = 0; at < shape.count; at++) {
       fill(run, 'key', shape, at)
       if (at < shape.count / 2) fill(run, 'other', shape, at)
-      if (type === 'string') run('append', element({ ...shape, bytes: Math.min(shape.bytes, 1000) }, at), '1')
+      if (type === 'string') run('append', element(shape, at).slice(-1000), '1')
     }
     this.#snapshot = Array.from(this.store.snapshot(), (chunk) => chunk.slice())
   }

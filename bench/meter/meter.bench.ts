@@ -1,7 +1,7 @@
 /**
- * Checks the meter against reality: `npm run bench -- meter`. For every command in the command table, at three sizes,
- * with tiny and with large elements, alone and in a script loop, the CPU time and the heap must stay below ten times
- * what the meter counted. The process exits with 1 otherwise. `COMMANDS=regexp` selects commands by name.
+ * Checks the meter against reality: `npm run bench -- meter`. For every command in the command table, with tiny,
+ * realistic and large elements, alone and in a script loop, the CPU time and the heap must stay below ten times what
+ * the meter counted. The process exits with 1 otherwise. `COMMANDS=regexp` selects commands by name.
  *
  * All calls that meter/cases.ts derives for a command are tried briefly, and the worst one is measured for 50 ms.
  */
@@ -11,7 +11,7 @@ import type { CommandContext } from '../../src/store/commands/handler/command-co
 import type { CommandDefinition } from '../../src/store/commands/handler/definition.ts'
 import { sized } from '../harness/part.ts'
 import { median, round } from '../harness/result.ts'
-import { ALWAYS_FAIL, callsOf, type Shape } from './cases.ts'
+import { ALWAYS_FAIL, callsOf, REAL_LENGTHS, type Shape } from './cases.ts'
 import { Fixture, typesFor } from './fixture.ts'
 import { heapRatio, time } from './measure.ts'
 
@@ -19,10 +19,11 @@ const MAX_RATIO = 10
 const RUN_MS = 50
 const TRIAL_MS = 1
 
-const TINY: readonly Shape[] = [8, 500, 20_000].map((count) => ({ count, bytes: 1 }))
-const LARGE: readonly Shape[] = [4, 32, 256].map((count) => ({ count, bytes: 4096 }))
+const TINY: readonly Shape[] = [8, 500, 20_000].map((count) => ({ count, lengths: [1] }))
+const LARGE: readonly Shape[] = [4, 32, 256].map((count) => ({ count, lengths: [4096] }))
+const REAL: readonly Shape[] = REAL_LENGTHS.map((lengths) => ({ count: 4000, lengths }))
 /** The heap of a command on the smaller shapes is lost in the noise. */
-const HEAP_SHAPES = [TINY.at(-1), LARGE.at(-1)]
+const HEAP_SHAPES = [TINY.at(-1), LARGE.at(-1), REAL.at(-1)]
 
 interface Call {
   readonly definition: CommandDefinition
@@ -73,7 +74,7 @@ report()
 function measureTimes(definition: CommandDefinition, found: Findings): Call[] {
   process.stderr.write(`${definition.name} `)
   const heavyCalls: Call[] = []
-  for (const shape of [...TINY, ...LARGE]) {
+  for (const shape of [...TINY, ...LARGE, ...REAL]) {
     const trials = typesFor(definition).flatMap((type) =>
       callsOn(definition, type, shape).map((call) => {
         // The first run may compile the handler.
@@ -101,7 +102,7 @@ function measureTimes(definition: CommandDefinition, found: Findings): Call[] {
 }
 
 function callsOn(definition: CommandDefinition, type: string, shape: Shape): Call[] {
-  const name = `${type} of ${shape.count} × ${shape.bytes} B`
+  const name = `${type} of ${shape.count} × ${shape.lengths.join('/')} B`
   const fixture = fixtures.get(name) ?? new Fixture(type, shape)
   fixtures.set(name, fixture)
   return callsOf(definition, shape).flatMap((args) => {

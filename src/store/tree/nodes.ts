@@ -74,6 +74,15 @@ export class Leaf {
     return ~low
   }
 
+  /** Returns the number of leading bytes that a key shares with the key at an index. */
+  commonPrefix(index: number, key: Uint8Array): number {
+    const start = afterLength(this.bytes, this.startOf(index))
+    const max = Math.min(key.length, readLength(this.bytes, this.startOf(index)))
+    let length = 0
+    while (length < max && this.bytes[start + length] === key[length]) length++
+    return length
+  }
+
   /** Stores an entry, which must fit into {@link free}. The caller then updates the count, the size and the sum. */
   insert(index: number, source: Uint8Array, start: number, end: number): void {
     const { bytes, count } = this

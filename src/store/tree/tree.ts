@@ -8,9 +8,18 @@ import { type Leaf, MAX_LEAF_BYTES, MAX_LEAF_ENTRIES } from './nodes.ts'
 
 /** The cost of one comparison in a search, without its bytes, in ns. */
 const COMPARISON_WORK = 15
+/** The further cost of each byte of a long common prefix in such a comparison, in ns. */
+const PREFIX_BYTE_WORK = 3
 /** The further cost of a change in a large keyed tree and of its rollback, which miss the CPU's caches, in ns. */
 const LARGE_TREE_WORK = 500
 const LARGE_TREE_ENTRIES = 16_384
+/**
+ * A leaf has spare room only for short entries, so a longer one in the middle of a keyed tree, or its rollback, usually
+ * moves or splits the leaf. This is the cost in ns of each byte between the two sizes, in a tree of many leaves.
+ */
+const MOVE_BYTE_WORK = 10
+const [SHORT_ENTRY_BYTES, LONG_ENTRY_BYTES] = [64, 320]
+const MANY_LEAVES_BYTES = 32 * MAX_LEAF_BYTES
 /** The cost of hashing one entry again after a change in the middle of a list, and after its rollback, in ns. */
 const REHASH_WORK = 60
 /** The further cost of an element that shrinks, whose leaf is packed again now and then, also in a rollback, in ns. */
@@ -28,7 +37,7 @@ const FEW_ENTRIES = 16
  * The entries of one tree of a collection, as a command sees them. They are ordered by the bytes of their keys; the
  * entries of a list have no keys. The rank of an entry is the number of entries before it.
  *
- * Every method charges the meter, by the counts and sizes of entries alone, and logs its changes for a rollback. The
+ * Every method charges the meter, by the entries and never by their layout, and logs its changes for a rollback. The
  * meter throws only between two changes.
  */
 export class Tree {
@@ -180,9 +189,16 @@ export class Tree {
   }
 
   #seekKey(key: Uint8Array): Leaf {
-    // Comparisons usually end after a few bytes, but keys may be chosen to have a long common prefix.
-    meter.spend((33 - Math.clz32(this.count)) * (COMPARISON_WORK + (key.length >>> 2)))
-    return this.#nodes.seekKey(key, 0, key.length)
+    const comparisons = 33 - Math.clz32(this.count)
+    meter.spend(comparisons * (COMPARISON_WORK + (key.length >>> 2)))
+    const leaf = this.#nodes.seekKey(key, 0, key.length)
+    if (key.length <= SHORT_ENTRY_BYTES || this.count < 2) return leaf
+    // The real comparisons depend on the layout, so the previous entry stands for them all; at rank 0, the second does.
+    const { index, rank } = cursor
+    const near = index > 0 ? leaf : this.#nodes.seek(rank > 0 ? rank - 1 : 1)
+    const common = near.commonPrefix(index > 0 ? index - 1 : cursor.index, key)
+    meter.spend(comparisons * PREFIX_BYTE_WORK * Math.max(0, common - SHORT_ENTRY_BYTES))
+    return index > 0 ? leaf : this.#nodes.seekKey(key, 0, key.length)
   }
 
   /** Charges for a change at the cursor. In a list, it moves other entries unless it replaces one, or is at an end. */
@@ -190,6 +206,9 @@ export class Tree {
     meter.write(size)
     if (!keepsOthers && !this.#nodes.isKeyed) this.#chargeRehashing(1)
     if (this.#nodes.isKeyed && this.count > LARGE_TREE_ENTRIES) meter.spend(LARGE_TREE_WORK)
+    if (size > SHORT_ENTRY_BYTES && !keepsOthers && this.#nodes.isKeyed && this.#nodes.root.size > MANY_LEAVES_BYTES) {
+      meter.spend(MOVE_BYTE_WORK * (Math.min(size, LONG_ENTRY_BYTES) - SHORT_ENTRY_BYTES))
+    }
   }
 
   #chargeRehashing(times: number): void {

@@ -101,7 +101,7 @@ export const SETUP: readonly Words[] = [
 function dataCalls(definition: CommandDefinition): Call[] {
   const { name, blocks } = definition
   return typesFor(definition).flatMap((type) =>
-    callsOf(definition, { count: 4, bytes: 1 }).map((args) => {
+    callsOf(definition, { count: 4, lengths: [1] }).map((args) => {
       const words = [...name.split('|'), ...args.map((arg) => arg.replace(/^(key|other|new)$/, `${type}:$1`))]
       const fill = blocks === null ? [] : parse(FILLS[type] as string, `${type}:key`).slice(0, 1)
       const isPlain = blocks?.type === 'stream' && !args.includes('BLOCK')

@@ -119,6 +119,29 @@ test('SORT STORE and ZUNIONSTORE need little memory besides their results', () =
   assert.is(client.say('zunionstore d 4 z z z z; zscore d 1999'), '$4 7996')
 })
 
+test('a long entry costs more in the middle of a large tree, where it moves its leaf, than at an end', () => {
+  const surcharge = (length: number) => {
+    const store = new KeyValueMachine()
+    const add = (score: number) =>
+      applyMetered(store, dataCommand('zadd', ['z'], [String(score), String(score).padStart(length)])).work
+    for (let score = 0; score < 8000; score += 2) add(score)
+    return add(4001) - add(8001)
+  }
+  assert.is(surcharge(36), 0)
+  assert.ok(surcharge(300) > 2000)
+})
+
+test('a search pays for a long common prefix, and the same however the tree is divided into leaves', () => {
+  const works = (member: (at: number) => string, stride: number) => {
+    const store = new KeyValueMachine()
+    for (let at = 0; at < 200; at++) apply(store, dataCommand('zadd', ['z'], ['0', member((at * stride) % 200)]))
+    return Array.from({ length: 200 }, (_, at) => applyMetered(store, dataCommand('zrank', ['z'], [member(at)])).work)
+  }
+  const similar = (at: number) => String(at).padStart(300)
+  assert.ok(Math.min(...works(similar, 1)) > Math.max(...works((at) => String(at).padEnd(300), 1)) + 3000)
+  assert.equal(works(similar, 1), works(similar, 77))
+})
+
 test('what a listener reads is not charged to the command', () => {
   const [plain, observed] = [new KeyValueMachine(), new KeyValueMachine()]
   observed.watches.changed = () => void observed.has(utf8('k'))
@@ -170,7 +193,7 @@ test('an entry buffer sorts by key and then by value, like a comparison of bytes
 })
 
 test('the benchmark of the meter has a call that succeeds for every command in the command table', () => {
-  const shape = { count: 8, bytes: 1 }
+  const shape = { count: 8, lengths: [1] }
   const fixtures = new Map<string, Fixture>()
   const succeeds = (definition: (typeof DEFINITIONS)[number], type: string) => {
     const fixture = fixtures.get(type) ?? new Fixture(type, shape)

@@ -1,9 +1,12 @@
+import { randomUUID } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { REAL_LENGTHS } from '../../../../bench/meter/cases.ts'
 import { OUTAGE_SILENCE_MS } from '../../../../src/core/protocol/timing.ts'
 import { MAX_KEPT_ARGUMENTS } from '../../../../src/server/redis/resp/parser.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../../support/machines/metered.ts'
-import { assertWithin, references } from '../../../support/time-limits.ts'
+import { assertWithin, enforcesTimeLimits, references } from '../../../support/time-limits.ts'
+import { some } from '../../../support/volumes.ts'
 import { LocalClient } from '../local-client.ts'
 
 /** A command that blocks its replica for as long as an outage makes a proxy move the clients, who then resend it. */
@@ -67,6 +70,70 @@ test('the largest reply fits', () => {
   const store = new MeteredStore()
   new LocalClient(store).ask(loop("redis.call('rpush', 'k', ('m'):rep(1000))", 33_000))
   assert.match(measure('the largest LRANGE', ['lrange', 'k', '0', '-1'], store), '*33000\r\n')
+})
+
+/** These loops use the collections of {@link filledStore}. `element(i)` is their element with this index. */
+const ELEMENT_LOOPS = {
+  SUNIONSTORE: "redis.call('sunionstore', 'k', 'set', 'set')",
+  ZUNIONSTORE: "redis.call('zunionstore', 'k', 1, 'zset')",
+  'SORT STORE': "redis.call('sort', 'list', 'by', 'none', 'store', 'k')",
+  'ZREMRANGEBYSCORE of the smaller part': onCopy('zset', "'zremrangebyscore', 'k', 0, 0.45 * count"),
+  'ZREMRANGEBYSCORE of the larger part': onCopy('zset', "'zremrangebyscore', 'k', 0, 0.55 * count"),
+  SPOP: onCopy('set', "'spop', 'k', count - 1"),
+  LTRIM: onCopy('list', "'ltrim', 'k', count / 4, count / 2"),
+  SADD: "redis.call('sadd', 'set', element(n))",
+  ZADD: "redis.call('zadd', 'zset', i, element(n))",
+  'ZADD with equal scores': "redis.call('zadd', 'k', 0, element(n))",
+  HSETEX: "redis.call('hsetex', 'k', 'px', 1e6 + n, 'fields', 1, element(n), i)",
+  LSET: "redis.call('lset', 'list', n % count, element(i))",
+}
+
+const ELEMENT_COUNT = enforcesTimeLimits() ? 100_000 : 20_000
+
+function onCopy(key: string, args: string): string {
+  return `redis.call('copy', '${key}', 'k', 'replace') redis.call(${args})`
+}
+
+/** Like {@link loop}, with elements that have these lengths in turn, and differ only in their last seven bytes. */
+function elementLoop(lengths: readonly number[], body: string, turns: number): string[] {
+  const script = `local count = ${ELEMENT_COUNT}
+    local function element(i) return ARGV[1 + i % #ARGV] .. (1e6 + i) end
+    for i = 1, ${turns} do local n = i * 7919 % 1000003 ${body} end`
+  return ['eval', script, '4', 'k', 'set', 'zset', 'list', ...lengths.map((length) => 'm'.repeat(length - 7))]
+}
+
+function filledStore(lengths: readonly number[]): MeteredStore {
+  const store = new MeteredStore()
+  const add = `local e = element(i)
+    redis.call('sadd', 'set', e) redis.call('zadd', 'zset', i, e) redis.call('rpush', 'list', e)`
+  assert.is(String(new LocalClient(store).ask(elementLoop(lengths, add, ELEMENT_COUNT))), '$-1\r\n')
+  return store
+}
+
+/** Returns a sample of the cases, or all of them if their times are checked. */
+function sampled<T>(name: string, cases: readonly T[], count: number): readonly T[] {
+  return enforcesTimeLimits() ? cases : some(name, cases, count)
+}
+
+for (const lengths of sampled('lengths of elements in the slowest commands', REAL_LENGTHS, 1)) {
+  test(`endless scripts are stopped and rolled back in time: elements of ${lengths.join(', ')} bytes`, () => {
+    const store = filledStore(lengths)
+    const before = store.stateSum()
+    for (const [name, body] of sampled('slowest commands on elements', Object.entries(ELEMENT_LOOPS), 3)) {
+      const what = `${name}, ${lengths.join('/')} bytes`
+      assert.match(measure(what, elementLoop(lengths, body, 1e15), store), /^exceeded (work|memory)$/, what)
+      assert.is(store.stateSum(), before, what)
+    }
+  })
+}
+
+test('the union of 300,000 UUIDs fits', () => {
+  const store = new MeteredStore()
+  const client = new LocalClient(store)
+  for (let batch = 0; batch < 300; batch++) {
+    client.ask(['sadd', `set${batch % 2}`, ...Array.from({ length: 1000 }, () => randomUUID())])
+  }
+  assert.is(measure('SUNIONSTORE of UUIDs', ['sunionstore', 'k', 'set0', 'set1'], store), ':300000\r\n')
 })
 
 test.run()
