@@ -4,7 +4,7 @@
  */
 import { COMMAND_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { CLOSED } from '../../support/sites/site-connection.ts'
-import { ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../support/sites/sites.ts'
+import { ROUND_TRIP_MS, type Sites, withSites } from '../../support/sites/sites.ts'
 import { LaboriousStore, working } from '../../support/store/laborious-store.ts'
 import { Failure, type RedisCommand, type Reply } from '../applications/redis-client.ts'
 import { Violation } from '../checks/violation.ts'
@@ -46,9 +46,6 @@ export interface LongRequest {
 
 const LAN_MS = ROUND_TRIP_MS.map((row) => row.map(Math.sign))
 
-/** The outage of slower peers may close the connection between two attempts, so one send is not always enough. */
-const MAX_SENDS = 3
-
 export function drawLongRequest(seed: number): LongRequest {
   const random = stream(seed, 'long request')
   const slowdown = random.pick([1, 2, 4, 6])
@@ -78,13 +75,13 @@ export async function checkLongRequest(request: LongRequest): Promise<string[]> 
       }
     })
     while (outcomes.length < 2) {
-      const reply = await resend(cluster, site, commands)
-      if (reply === CLOSED) throw violation(`no reply after ${MAX_SENDS} sends`)
+      const reply = await send(cluster, commands)
+      if (reply === CLOSED) throw violation('the connection closed without a reply')
       outcomes.push(reply instanceof Failure ? reply.text : 'OK')
     }
     await Promise.all(others)
     if (kind === 'a read with an undeclared key') return
-    const ask = async (...command: RedisCommand) => Number(await resend(cluster, site, [command]))
+    const ask = async (...command: RedisCommand) => Number(await send(cluster, [command]))
     const runs = kind === 'a pop' ? 2 - (await ask('llen', 'jobs')) : await ask('get', COUNTER)
     if (runs !== outcomes.filter((outcome) => outcome === 'OK').length) throw violation(`${runs} runs for ${outcomes}`)
   }
@@ -96,13 +93,9 @@ export async function checkLongRequest(request: LongRequest): Promise<string[]> 
   return outcomes
 }
 
-/** Sends the commands on new connections until the last has a reply, and resolves with that. */
-async function resend({ sites, sleep }: Sites, site: Site, commands: readonly RedisCommand[]): Promise<Reply> {
-  let reply: Reply = CLOSED
-  for (let sends = 0; sends < MAX_SENDS && reply === CLOSED; sends++) {
-    do await sleep(1000)
-    while (sites.some(({ runner, process }) => process.paused || runner.notReady !== null))
-    reply = (await site.redis().pipeline(commands)).at(-1) as Reply
-  }
-  return reply
+/** Sends the commands on a new connection once all replicas are ready, and resolves with the last reply. */
+async function send({ sites, sleep }: Sites, commands: readonly RedisCommand[]): Promise<Reply> {
+  do await sleep(1000)
+  while (sites.some(({ runner, process }) => process.paused || runner.notReady !== null))
+  return (await sites[0].redis().pipeline(commands)).at(-1) as Reply
 }
