@@ -1,5 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { withSites } from '../../support/sites/sites.ts'
+import { LaboriousStore, working } from '../../support/store/laborious-store.ts'
 import { checkLongRequest, type LongRequest } from './resending-client.ts'
 
 const test = suite('a client that resends gets a reply')
@@ -38,5 +40,21 @@ for (const isAcrossRegions of [false, true]) {
     assert.is(await prefixesOf(request), 'TRYAGAIN TRYAGAIN')
   })
 }
+
+test('a write on credit that reaches many undeclared namespaces needs only one more attempt', async () => {
+  const request = { ...RAISED, workMs: 1200, limitMs: 325, slowdowns: [1, 1, 1], isAcrossRegions: false }
+  assert.is(await prefixesOf({ ...request, kind: 'a write with an undeclared key' }), 'OK ERR')
+})
+
+test('a long read is in flight behind a pop', () =>
+  withSites(
+    async ({ sites: [site] }) => {
+      const client = site.redis()
+      await client.call('rpush', 'jobs', 'a')
+      const replies = [client.call('lpop', 'jobs'), client.call('eval_ro', 'return 1', '0', working(300))]
+      assert.equal(await Promise.all(replies), ['a', 1])
+    },
+    { storeOf: (_, process) => new LaboriousStore(10, (ms) => process.blocks(ms)) },
+  ))
 
 test.run()

@@ -11,7 +11,7 @@ import { Violation } from '../checks/violation.ts'
 import { stream } from '../options.ts'
 
 const COUNT = "redis.call('incr', KEYS[1])"
-const UNDECLARED = "redis.call('get', 'other:key')"
+const UNDECLARED = "for i = 1, 20 do redis.call('get', '{job' .. i .. '}') end"
 const COUNTER = '{counter}'
 
 const grow = (name: string) => `for i = 1, 6 do redis.call('setrange', KEYS[1] .. '${name}' .. i, 1e6, 'x') end`

@@ -35,6 +35,9 @@ export class LaboriousStore extends KeyValueStore {
     result.addWork(work)
     result.allowance = { ...allowance, work: allowance.work - work }
     super.apply(bytes, start, end, result)
-    if (result.profile !== null) (result.profile as CommandProfile).ms += tookMs
+    const profile = result.profile as CommandProfile | null
+    if (profile === null) return
+    profile.ms += tookMs
+    profile.workPercent += (100 * work) / result.maxWork
   }
 }

@@ -48,7 +48,7 @@ export class WorkCredit {
     this.#logger.warn(fields, message)
   }
 
-  /** Grants no credit for this many ms from now, or until an earlier closure ends. */
+  /** Grants no credit for this many ms from now. It never shortens a closure. */
   close(ms = REFILL_MS): void {
     this.#closedUntilMs = Math.max(this.#closedUntilMs, this.#clock.now() + ms)
   }

@@ -578,8 +578,9 @@ export class RedisConnection implements Wire {
     // Clients recover from a closed connection, whereas an error that they do not know ends some workers.
     if (isLost && this.#options.port.replica.notReady !== null) return this.hangUp()
     // After a long pause, the client may have failed over: its input is discarded, and its pops are put back.
+    // The command that has caused the pause must still get a reply.
     if (response?.outcome === 'refused' && response.message === PAUSED) return this.hangUp()
-    if (group.onlyPops && this.#options.port.replica.notReady === PAUSED) {
+    if (group.onlyPops && this.#options.port.replica.notReady === PAUSED && !this.#pipeline.hasLaterLongAttempt) {
       if (group.profiles.some(isLongAttempt)) this.#send(Buffer.from(`-${INTERRUPTED}\r\n`.repeat(group.plans.length)))
       return this.hangUp()
     }

@@ -2,7 +2,7 @@ import { type GroupResponse, type Requester, type Stream, whenSettled } from '..
 import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import type { Port } from '../planning/call.ts'
-import { type FollowUp, PlanGroup } from '../planning/group.ts'
+import { type FollowUp, isLongAttempt, PlanGroup } from '../planning/group.ts'
 import { Backlog, bytesOf } from './backlog.ts'
 import { Flight, retained, UndeliveredPops } from './flight.ts'
 
@@ -95,6 +95,11 @@ export class Pipeline {
   /** Whether a pop is in flight, whose result may have to be put back. */
   get awaitsPop(): boolean {
     return this.#flights.some(({ group, response }) => group.hasPops && response === undefined)
+  }
+
+  /** Whether a flight behind the {@link first} has made an attempt that is long enough to cause an outage. */
+  get hasLaterLongAttempt(): boolean {
+    return this.#flights.slice(1).some(({ group }) => group.profiles.some(isLongAttempt))
   }
 
   /** The memory of the planned commands, and of their results, in bytes. */

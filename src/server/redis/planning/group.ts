@@ -220,7 +220,7 @@ export class PlanGroup {
         executed += advance(results, plan)
         const profile = this.profiles[executed - 1] ?? null
         recorder.executed(profile, results.status === Status.applied)
-        const followUp = this.#writeResult(at, results, out)
+        const followUp = this.#writeResult(at, results, profile, out)
         if (followUp !== null) {
           if (isBegun || !isLongAttempt(profile) || replica.notReady !== PAUSED) return followUp
           fail(plan, INTERRUPTED, out)
@@ -237,10 +237,15 @@ export class PlanGroup {
   }
 
   /** Writes the reply of the plan at an index, or returns the follow-up that starts with that plan. */
-  #writeResult(at: number, { status, result }: ResultReader, out: RespWriter): FollowUp | null {
+  #writeResult(
+    at: number,
+    { status, result }: ResultReader,
+    profile: CommandProfile | null,
+    out: RespWriter,
+  ): FollowUp | null {
     const plan = this.plans[at] as Plan
     if (status === Status.applied || status === Status.kept) {
-      const next = write(plan, result, out)
+      const next = write(plan, result, out, profile)
       if (next === null) return null
       const reason = next.retries === plan.retries ? 'step' : 'scope'
       return { plans: [asOne(next), ...this.plans.slice(at + 1)], reason }
@@ -334,10 +339,12 @@ export function commandOf({ command, operations }: Plan): Uint8Array | undefined
 }
 
 /** Writes the reply, or returns the follow-up plan that must run first. */
-export function write(plan: Plan, result: Uint8Array, out: RespWriter): Plan | null {
+export function write(plan: Plan, result: Uint8Array, out: RespWriter, profile?: CommandProfile | null): Plan | null {
   const isOne = plan.command === undefined
   if (result[0] === ResultOutcome.undeclared) {
-    const missing = missingScope(result, !isOne)
+    // An attempt finds only one namespace, which is too little for the price of an outage or of the work credit.
+    const isCostly = isLongAttempt(profile) || (profile?.workPercent ?? 0) > 100
+    const missing = isCostly ? 'everything' : missingScope(result, !isOne)
     const retries = (plan.retries ?? 0) + 1
     const script = plan.scripts?.[isOne ? 0 : readTransactionResult(result).failedAt]
     script?.scopes.learn(script.input, missing, retries === LAST_RETRY)

@@ -21,7 +21,7 @@ export class AttemptAllowances {
   readonly #memory: MemoryBudget
   readonly #wake: () => void
   readonly #grants: GrowthGrants
-  readonly #credit: WorkCredit | undefined
+  readonly #workCredit: WorkCredit | undefined
   readonly #allowance = new ReusedAllowance()
 
   /** @param wake called when an attempt that waits for the memory budget can be made */
@@ -30,13 +30,13 @@ export class AttemptAllowances {
     memory: MemoryBudget,
     wake: () => void,
     grants = UNLIMITED_GROWTH,
-    credit?: WorkCredit,
+    workCredit?: WorkCredit,
   ) {
     this.#memory = memory
     this.#wake = wake
     this.#max = max
     this.#grants = grants
-    this.#credit = credit
+    this.#workCredit = workCredit
   }
 
   /**
@@ -60,7 +60,7 @@ export class AttemptAllowances {
     const allowance = this.#allowance
     allowance.work = work
     allowance.isTrial = remainder?.isExpensive !== true
-    allowance.hasWorkCredit = !allowance.isTrial && this.#credit?.waitMs === 0
+    allowance.hasWorkCredit = !allowance.isTrial && this.#workCredit?.waitMs === 0
     allowance.memory = memory
     allowance.reply = reply - resultBytes
     allowance.isReplyFinal = resultBytes === 0

@@ -173,6 +173,7 @@ const LIKELY_EXTRA = 1 / 8
  * Enforces the memory limit at admission. The growth that an attempt may cause is reserved until it has executed. Each
  * of n members reserves at most 1/n of the free room, so together they stay below the limit without asking each other.
  * The exception is one write that needs more than that share and still fits: it runs while nothing else is reserved.
+ * An expensive write may also take the free room without a reservation (`GroupAccount.forWrite`).
  */
 export class Reservations implements GrowthGrants {
   /** The sum of the open grants. */

@@ -77,7 +77,7 @@ class PooledStream implements Stream {
     this.#last += count
     this.#unsettled++
     const onResponse = (response: GroupResponse) => {
-      // A group without a predecessor is deferred for no other reason.
+      // A group without a predecessor is otherwise deferred only in an outage, and a new chain does no harm.
       if (response.outcome === 'done' && place.number === place.after + 1) {
         this.#hasExpired = onlyStatus(response.results) === Status.deferred
       }
