@@ -100,6 +100,11 @@ test('the log names a script that uses the work credit or is refused, and CONFIG
     assert.is(await redis.ask('config set max-command-work-ms 200'), '+OK')
     assert.match(await redis.ask('config get max-command-work-ms'), / 200$/)
     assert.is(await redis.ask(`evalsha ${sha} 1 k 4000000`), ':1')
+    const large = `eval "return #string.rep('x', 2e6)" 0`
+    assert.is(await redis.ask(`config set max-command-memory-bytes ${MIB}`), '+OK')
+    assert.match(await redis.ask(large), /1048576 bytes .*CONFIG SET max-command-memory-bytes/)
+    assert.is(await redis.ask('config set max-command-memory-bytes 0'), '+OK')
+    assert.is(await redis.ask(large), ':2000000')
   })
 })
 

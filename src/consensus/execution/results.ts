@@ -431,9 +431,10 @@ function exceededError(result: Uint8Array): CommandError {
 export function excessError(resource: Resource, limit: number): CommandError {
   if (resource === 'growth') return new CommandError(ErrorCode.memoryFull, 'refused', NO_ROOM)
   const isPortLimit = limit === MAX_GROUP_RESULT_BYTES
+  const see = (setting: string) => `see --${setting}, or CONFIG SET ${setting}`
   const what = {
-    work: `it needs more than ${limit / 1e6} ms of work (see --max-command-work-ms, or CONFIG SET max-command-work-ms)`,
-    memory: `it needs more than ${limit} bytes of memory (see --max-command-memory-bytes)`,
+    work: `it needs more than ${limit / 1e6} ms of work (${see('max-command-work-ms')})`,
+    memory: `it needs more than ${limit} bytes of memory (${see('max-command-memory-bytes')})`,
     reply: `its reply exceeds ${limit} bytes (${isPortLimit ? 'the limit of this port' : 'see --max-reply-bytes'})`,
   }[resource]
   return new CommandError(ErrorCode.tooLarge, 'refused', `command too large: ${what}; this attempt changed nothing`)

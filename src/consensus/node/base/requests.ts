@@ -262,7 +262,7 @@ export interface Requests {
   /** Every port reserves from it what it holds for its clients. */
   readonly budget: MemoryBudget
   /** The limits on the commands that this replica accepts. */
-  readonly maxAllowances: Pick<MaxAllowances, 'workMs' | 'setWorkMs'>
+  readonly maxAllowances: Pick<MaxAllowances, 'limits' | 'set'>
   /** Every port registers here while it is open. */
   readonly drain: Drain
   /** The member id; null until the replica has joined a cluster. */

@@ -54,7 +54,8 @@ export function settingsOf({ host, port, settings, replica, slowLog, maxConnecti
     bind: host,
     port: String(port),
     maxmemory: String(replica.metrics().memoryLimitBytes ?? 0),
-    'max-command-work-ms': String(replica.maxAllowances.workMs),
+    'max-command-work-ms': String(replica.maxAllowances.limits.maxCommandWorkMs),
+    'max-command-memory-bytes': String(replica.maxAllowances.limits.maxCommandMemoryBytes),
     'slowlog-log-slower-than': String(slowLog.thresholdUs),
     'slowlog-max-len': String(slowLog.maxLength),
     ...(Number.isFinite(maxConnections) && { maxclients: String(maxConnections) }),
@@ -74,8 +75,9 @@ export function changeSetting(port: Port, name: string, value: string): void {
   if (Object.hasOwn(WITHOUT_EFFECT, known)) port.settings.set(known, value)
   else if (known === 'slowlog-log-slower-than') port.slowLog.thresholdUs = integer(-1, Number.MAX_SAFE_INTEGER)
   else if (known === 'slowlog-max-len') port.slowLog.maxLength = integer(0, MAX_SLOW_LOG_LENGTH)
-  else if (known === 'max-command-work-ms') {
-    port.replica.maxAllowances.setWorkMs(integer(0, COMMAND_LIMIT_RANGES.maxCommandWorkMs[1]) || null)
+  else if (known === 'max-command-work-ms' || known === 'max-command-memory-bytes') {
+    const limit = known === 'max-command-work-ms' ? 'maxCommandWorkMs' : 'maxCommandMemoryBytes'
+    port.replica.maxAllowances.set(limit, value === '0' ? null : integer(...COMMAND_LIMIT_RANGES[limit]))
   } else if (known === 'maxmemory') {
     const [, digits, unit = ''] = /^(\d+)(b|kb?|mb?|gb?)?$/i.exec(value) ?? []
     if (digits === undefined) throw failure('argument must be a memory value')
