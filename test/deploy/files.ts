@@ -14,6 +14,23 @@ export function textOf(name: string): string {
   return readFileSync(pathOf(name), 'utf8')
 }
 
+type Servers = readonly { readonly port: number }[]
+
+/** Returns the configuration of a proxy, with the loopback ports of a test for the proxy and for the HTTP servers. */
+export function placed(name: string, servers: Servers, port: number, redisPort: number): string {
+  return textOf(name)
+    .replace(/10\.0\.0\.(\d):7000/g, (_, number) => `127.0.0.1:${servers[number - 1]?.port}`)
+    .replace(/(bind|listen) :?7000/, `$1 127.0.0.1:${port}`)
+    .replace('bind :6400', `bind 127.0.0.1:${redisPort}`)
+}
+
+/** Returns HAProxy's configuration as {@link placed} does, and also with the ports of the Redis servers. */
+export function placedHaproxy(servers: Servers, redis: Servers, port: number, redisPort: number): string {
+  return placed('haproxy.cfg', servers, port, redisPort).replace(/10\.0\.0\.(\d):6400/g, (_, number) => {
+    return `127.0.0.1:${redis[number - 1]?.port} port ${servers[number - 1]?.port}`
+  })
+}
+
 /** Parses a file in `deploy/` as YAML 1.1, the version that Kubernetes reads. Throws if a document is invalid. */
 function documentsOf(name: string): Yaml[] {
   return parseAllDocuments(textOf(name), { version: '1.1' }).map((document) => {

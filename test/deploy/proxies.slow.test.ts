@@ -16,7 +16,7 @@ import { freePorts } from '../support/ports.ts'
 import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 import { HANG_MS, until } from '../support/until.ts'
-import { textOf } from './files.ts'
+import { placed, placedHaproxy } from './files.ts'
 
 const test = suite('proxies in front of the replicas, configured as in deploy/')
 
@@ -41,14 +41,6 @@ const PROXIES: readonly Proxy[] = [
     },
   },
 ]
-
-/** The text of the file, with the ports where the replicas and the proxy are in this test. */
-function placed(name: string, servers: readonly { readonly port: number }[], port: number, redisPort: number): string {
-  return textOf(name)
-    .replace(/10\.0\.0\.(\d):7000/g, (_, number) => `127.0.0.1:${servers[number - 1]?.port}`)
-    .replace(/(bind|listen) :?7000/, `$1 127.0.0.1:${port}`)
-    .replace('bind :6400', `bind 127.0.0.1:${redisPort}`)
-}
 
 interface RedisProxy {
   readonly port: number
@@ -77,9 +69,7 @@ function withRedisProxy(
     const redis = await Promise.all(fakes.map((fake) => serveRedis(fake, { host: '127.0.0.1', port: 0 })))
     const [httpPort = 0, port = 0] = await freePorts(2)
     const path = join(folder, 'haproxy.cfg')
-    const text = placed('haproxy.cfg', servers, httpPort, port).replace(/10\.0\.0\.(\d):6400/g, (_, number) => {
-      return `127.0.0.1:${redis[number - 1]?.port} port ${servers[number - 1]?.port}`
-    })
+    const text = placedHaproxy(servers, redis, httpPort, port)
     writeFileSync(path, text.replaceAll(setting, replacement))
     const proxy = new Cli(['-db', '-f', path], {}, ['haproxy'])
     const routeTo = (...ids: number[]) => {

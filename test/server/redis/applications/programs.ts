@@ -1,8 +1,11 @@
 import { readdirSync } from 'node:fs'
 import { parse } from 'node:path'
+import * as assert from 'uvu/assert'
 import type { LiveCluster } from '../../../live/cluster.ts'
+import { Cli } from '../../../support/cli.ts'
 import { installedNode, NODE_VERSION } from '../../../support/nodes.ts'
 import { canRun } from '../../../support/requirements.ts'
+import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
 
 interface Language {
@@ -41,6 +44,16 @@ export function applicationsIn(folder: string, byDefault = /\.mjs$/): string[] {
     .filter((file) => parse(file).ext in LANGUAGES && !SHARED.includes(parse(file).name))
     .filter((file) => file.match(process.env.EPAXOS_APPLICATIONS ?? byDefault))
     .filter((file) => canRun(file, ...languageOf(file).requirements))
+}
+
+/** Runs an application, which must succeed in time and leave stderr empty. Returns the lines that it printed. */
+export async function runApplication(path: string, args: readonly string[], timeoutMs: number): Promise<string[]> {
+  const cli = new Cli([path, ...args], {}, [languageOf(path).interpreter])
+  await until(() => cli.ended, `${path} to end`, timeoutMs).catch(() => cli.kill())
+  const { code, stdout, stderr } = await cli.exited()
+  const end = code === null ? `did not exit within ${timeoutMs} ms` : `exited with ${code}`
+  assert.ok(code === 0 && stderr === '', `${parse(path).base} ${args.join(' ')} ${end}:\n${stdout}${stderr}`)
+  return stdout.trim().split('\n')
 }
 
 /** The number of clients of each running replica, not counting those that only made Sentinel queries. */

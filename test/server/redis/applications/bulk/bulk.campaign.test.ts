@@ -2,11 +2,9 @@ import { join, parse } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LiveCluster } from '../../../../live/cluster.ts'
-import { Cli } from '../../../../support/cli.ts'
 import { requiring } from '../../../../support/requirements.ts'
-import { until } from '../../../../support/until.ts'
 import { RealRedis, redisBinary } from '../../real-redis.ts'
-import { applicationsIn, languageOf } from '../programs.ts'
+import { applicationsIn, runApplication } from '../programs.ts'
 
 const test = suite('queue libraries with many jobs and with large ones')
 
@@ -18,17 +16,9 @@ const withRedis = requiring(test, 'Redis 8')
 const ifSelected = (file: string) => (SELECTED.includes(file) ? test : () => {})
 
 /** Runs a program of this directory, and returns the lines that it printed. */
-async function output(file: string, port: number, steps: readonly string[] = []): Promise<string[]> {
-  const args = [join(import.meta.dirname, file), `127.0.0.1:${port}`, String(JOBS), ...steps]
-  const cli = new Cli(args, {}, [languageOf(file).interpreter])
-  try {
-    await until(() => cli.ended, `${file} to end`, 120_000 + 100 * JOBS)
-  } finally {
-    if (!cli.ended) await cli.kill()
-  }
-  const { code, stdout, stderr } = await cli.exited()
-  assert.equal([code, stderr], [0, ''], `${file} printed:\n${stdout}${stderr}`)
-  return stdout.trim().split('\n')
+function output(file: string, port: number, steps: readonly string[] = []): Promise<string[]> {
+  const args = [`127.0.0.1:${port}`, String(JOBS), ...steps]
+  return runApplication(join(import.meta.dirname, file), args, 120_000 + 100 * JOBS)
 }
 
 /** A busy machine must not cause timeouts. */

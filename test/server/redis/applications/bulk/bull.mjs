@@ -1,6 +1,6 @@
 /** bull with many jobs in each state, and with a large job. See steps.mjs. */
 import Queue from 'bull'
-import { batches, clone, LARGE, runSteps, SMALL, server, until } from './steps.mjs'
+import { batches, clone, counts, jobKeys, LARGE, runSteps, SMALL, server, until } from './steps.mjs'
 
 function open(name) {
   return new Queue(name, { redis: server, prefix: '{bull}' }).on('error', (error) => console.error(error.message))
@@ -13,11 +13,6 @@ async function filled(name, state, count) {
   await clone(queue.client, queue.toKey(''), job.id, state, count)
   await job.remove()
   return queue
-}
-
-/** The states that have jobs, with their numbers. */
-async function counts(queue) {
-  return Object.entries(await queue.getJobCounts()).filter(([, count]) => count > 0)
 }
 
 /** Processes jobs until so many have completed or failed. */
@@ -54,7 +49,7 @@ await runSteps({
   async empty(count, name) {
     const queue = await filled(name, 'wait', count)
     await queue.empty()
-    return [await counts(queue), await queue.client.exists(queue.toKey('copy1'))]
+    return [await counts(queue), await jobKeys(queue.client, queue)]
   },
   clean: (count, name) => clean('completed', count, name),
   cleanFailed: (count, name) => clean('failed', count, name),

@@ -1,7 +1,7 @@
 /** BullMQ with many jobs in each state, and with a large job. See steps.mjs. */
 import { FlowProducer, Queue, Worker } from 'bullmq'
 import { Redis } from 'ioredis'
-import { batches, clone, LARGE, runSteps, SMALL, server, until } from './steps.mjs'
+import { batches, clone, counts, jobKeys, LARGE, runSteps, SMALL, server, until } from './steps.mjs'
 
 const options = { connection: { ...server, maxRetriesPerRequest: null }, prefix: '{bullmq}' }
 const redis = new Redis(server)
@@ -13,11 +13,6 @@ async function filled(name, state, count) {
   await clone(redis, queue.toKey(''), job.id, state, count)
   await job.remove()
   return queue
-}
-
-/** The states that have jobs, with their numbers. */
-async function counts(queue) {
-  return Object.entries(await queue.getJobCounts()).filter(([, count]) => count > 0)
 }
 
 /** Runs a worker until so many jobs have completed or failed. */
@@ -39,7 +34,7 @@ async function drain(state, count, name) {
   const queue = await filled(name, state, count)
   const before = await counts(queue)
   await queue.drain(true)
-  return [before, await counts(queue), await redis.exists(queue.toKey('copy1'))]
+  return [before, await counts(queue), await jobKeys(redis, queue)]
 }
 
 /** A job that ends removes all but the last ten jobs of its state. */

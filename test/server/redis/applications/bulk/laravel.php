@@ -2,20 +2,7 @@
 // Laravel's queue with many jobs in each state, and with large jobs. See steps.mjs. It keeps no completed jobs, and
 // keeps failed ones outside of Redis.
 
-use Illuminate\Container\Container;
-use Illuminate\Queue\Capsule\Manager;
-use Illuminate\Redis\RedisManager;
-
-require 'Illuminate/Queue/autoload.php';
-require 'Illuminate/Redis/autoload.php';
-
-[$host, $port] = explode(':', $argv[1]);
-$container = new Container();
-$container->instance('redis', new RedisManager($container, 'predis', ['default' => ['host' => $host, 'port' => $port]]));
-$manager = new Manager($container);
-$manager->addConnection(['driver' => 'redis', 'queue' => 'default', 'retry_after' => 90]);
-$queue = $manager->getConnection();
-$redis = $queue->getConnection();
+require __DIR__ . '/steps.php';
 
 /** Fills a state with jobs of 1 kB that are due, which is much faster than pushing them one by one. */
 $fill = function (string $name, string $state, int $count) use ($queue, $redis): void {
@@ -50,7 +37,7 @@ $roundTrip = function (int $bytes, string $name) use ($queue, $counts) {
     return [$job->payload()['data']['text'] === $text, $job->attempts(), $counts($name)];
 };
 
-$steps = [
+runSteps([
     'clear' => function (int $count, string $name) use ($fill, $queue, $counts) {
         foreach ([':delayed', ':reserved', ''] as $state) {
             $fill($name, $state, $count);
@@ -61,10 +48,4 @@ $steps = [
     'retry' => $migrate(':reserved'),
     'medium' => fn (int $_, string $name) => $roundTrip(40_000, $name),
     'large' => fn (int $_, string $name) => $roundTrip(500_000, $name),
-];
-
-$all = array_map(fn ($name) => "$name=$argv[2]", array_keys($steps));
-foreach (array_slice($argv, 3) ?: $all as $step) {
-    [$name, $count] = explode('=', $step);
-    echo "$name: ", json_encode($steps[$name]((int) $count, $name)), "\n";
-}
+]);
