@@ -102,6 +102,11 @@ export const PARTS: readonly Part[] = [
     ],
   },
   {
+    name: 'backlogs',
+    summary: 'real queues whose backlog needs one long command, directly and behind HAProxy',
+    steps: [tests(['--tiers', 'campaign', 'test/backlogs/'])],
+  },
+  {
     name: 'failover',
     summary: 'the recipes of docs/failover.md, with real clients and workers under eight events, beside Redis',
     steps: [{ program: 'test/failover/main.ts', args: [] }],
