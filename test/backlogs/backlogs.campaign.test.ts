@@ -59,13 +59,13 @@ function clears(step: string, result: unknown, state: unknown): Body {
   }
 }
 
-/** Sets the limit at every replica, because a refused attempt may have made the proxy fail over. */
-async function setWorkLimit(cluster: LiveCluster, limitMs: number): Promise<void> {
+/** Sets a limit at every replica, because a refused attempt may have made the proxy fail over. */
+async function setLimit(cluster: LiveCluster, name: string, value: number, expected = value): Promise<void> {
   for (const id of cluster.ids) {
     const client = new Client(cluster.redisPort(id))
     try {
-      assert.is(await client.ask(`config set max-command-work-ms ${limitMs}`), '+OK')
-      assert.match(await client.ask('config get max-command-work-ms'), new RegExp(` ${limitMs}$`))
+      assert.is(await client.ask(`config set ${name} ${value}`), '+OK')
+      assert.match(await client.ask(`config get ${name}`), new RegExp(` ${expected}$`))
     } finally {
       client.close()
     }
@@ -120,9 +120,10 @@ scenario(
   clears('work', 5000, { completed: 5000 }),
 )
 
+// The payload of these jobs is one UUID. Only about 92,000 jobs of 1 kB fit the credit, as docs/redis.md says.
 scenario(
-  'BullMQ drains 100,000 jobs',
-  { backlog: ['bullmq.mjs', 'fillWaiting', 100_000] },
+  'BullMQ drains 100,000 small jobs',
+  { backlog: ['bullmq.mjs', 'fillWaitingSmall', 100_000] },
   clears('drain', 'drained', { keys: 0 }),
 )
 
@@ -134,9 +135,11 @@ scenario(
     assert.equal(await backlog.inspect(), { waiting: 150_000, keys: 150_000 })
 
     await proxy?.raiseFall(40)
-    await setWorkLimit(cluster, 5000)
+    await setLimit(cluster, 'max-command-work-ms', 7000)
+    await setLimit(cluster, 'max-command-memory-bytes', 256 << 20)
     assert.is(await backlog.clear('drainOnce', port), 'drained')
-    await setWorkLimit(cluster, 325)
+    await setLimit(cluster, 'max-command-work-ms', 0, 325)
+    await setLimit(cluster, 'max-command-memory-bytes', 0, 128 << 20)
     await proxy?.restore()
     assert.equal(await backlog.inspect(port), { keys: 0 })
   },

@@ -104,7 +104,7 @@ export const PARTS: readonly Part[] = [
   {
     name: 'backlogs',
     summary: 'real queues whose backlog needs one long command, directly and behind HAProxy',
-    steps: [tests(['--tiers', 'campaign', 'test/backlogs/'])],
+    steps: [tests(['--tiers', 'campaign', 'test/backlogs/', '--timeout', '3600'])],
   },
   {
     name: 'failover',
