@@ -9,7 +9,8 @@
 # Needs: apt-get install haproxy
 set -euo pipefail
 PATH=$PATH:/usr/sbin
-type haproxy >/dev/null
+haproxy -v | sed -n 1p
+node --version
 cd "$(mktemp -d)"
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$PWD"' EXIT
 cat >haproxy.cfg <<'CONF'
