@@ -147,7 +147,9 @@ function configGet(call: RedisCall): Plan {
 function configSet(call: RedisCall): Plan {
   if (call.count % 2 === 0) throw new RedisError("ERR wrong number of arguments for 'config|set' command")
   const changes = call.args.slice(1).map((_, at) => call.text(at + 1))
-  return alone((out) => {
+  // A new command limit must apply to the next command of a pipeline.
+  const planOf = changes.some((word) => /^max-command-/i.test(word)) ? alone : replying
+  return planOf((out) => {
     for (let at = 0; at < changes.length; at += 2) {
       changeSetting(call.port, changes[at] as string, changes[at + 1] as string)
     }
