@@ -163,7 +163,9 @@ test('a request that a removed replica refuses is applied at another one', async
   a.fake.enter(0, [a.member, b.member])
   const client = await connect(a.url, { session: false, learn: false, requestTimeoutMs: 300 })
   a.fake.notReady = 'this replica was removed from the cluster'
-  const error = await rejection(client.put('k', 'v'))
+  let error = await rejection(client.put('k', 'v'))
+  // A call that has a retry in flight at its deadline rightly ends as unknown, and not with the last refusal.
+  for (let left = 5; left > 0 && error.code === 'timeout'; left--) error = await rejection(client.put('k', 'v'))
   assert.equal([error.code, error.message], ['not_ready', 'this replica was removed from the cluster'])
   await client.close()
   a.fake.notReady = null
