@@ -54,6 +54,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   script: () => succeeds('script', '-qec', 'true', '/dev/null'),
   'mount namespaces': () =>
     succeeds('unshare', '--user', '--map-root-user', '--mount', 'mount', '-t', 'tmpfs', 'none', tmpdir()),
+  'loop devices': () => succeeds('unshare', '--mount', 'losetup', '--find'),
   'network namespaces': () => succeeds('unshare', '--net', 'ip', 'link', 'set', 'lo', 'up'),
   'address translation': () => succeeds('unshare', '--net', 'nft', NAT_CHAIN),
   'process namespaces': () => succeeds(...IN_PID_NAMESPACE, 'true'),

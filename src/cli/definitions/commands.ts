@@ -75,7 +75,7 @@ export const commonFlags = {
   ),
   memoryLimitBytes: integer(
     'N',
-    'maximum size of the data; the smallest limit among the members applies (default: derived from the memory)',
+    'maximum size of the data; the smallest limit among the members applies (default: fits memory and disk)',
     [1, MAX_MEMORY_LIMIT_BYTES],
   ),
   forwarding: toggle('across regions, forward the writes of contended keys to the best-placed member', true),

@@ -2,7 +2,7 @@ import type { Status } from '../../consensus/node/base/requests.ts'
 import { CommandError } from '../../core/base/errors.ts'
 import { CommandExit } from '../../server/outcomes.ts'
 import { ask, clientFlags, jsonOf, reported, type Target, targetOf } from '../base/http.ts'
-import { aligned, cut, printed } from '../base/output.ts'
+import { aligned, cut, mebibytes, printed } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
 import type { ParsedInput } from '../base/settings.ts'
 import { toggle } from '../base/settings.ts'
@@ -148,9 +148,12 @@ function nameOf(id: number | null): string {
 
 function reasonsOf(report: Report): string[] {
   if ('error' in report) return [`${report.id}  down: ${report.error}`]
-  const { id, ready, reason, fullForwarding, warnings = [] } = report
+  const { id, ready, reason, fullForwarding, memory, warnings = [] } = report
   const reasons = [...(ready ? [] : [`not ready: ${reason}`]), ...warnings.map((warning) => `warning: ${warning}`)]
   if (fullForwarding) reasons.push('full forwarding: conflicts were frequent, so one member proposes all writes')
+  if (memory?.limitedByDisk && memory.ownLimitBytes === memory.limitBytes) {
+    reasons.push(`its disk sets the memory limit of the cluster: ${mebibytes(memory.limitBytes)} MiB`)
+  }
   return reasons.map((text) => `${nameOf(id)}  ${text}`)
 }
 

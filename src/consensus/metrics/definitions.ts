@@ -192,6 +192,7 @@ export const METRICS = {
   liveBytes: gauge('epaxos_memory_used_bytes', 'Logical size of the state, which counts against the memory limit.'),
   memoryLimitBytes: gauge('epaxos_memory_limit_bytes', 'Memory limit of the cluster: the smallest among the members.'),
   ownMemoryLimitBytes: gauge('epaxos_memory_own_limit_bytes', 'Memory limit of this replica.'),
+  memoryLimitedByDisk: gauge('epaxos_memory_limited_by_disk', '1 if its disk sets the memory limit of this replica.'),
   memoryFull: gauge('epaxos_memory_full', 'Whether writes that add data are refused at the memory limit (1 or 0).'),
   budgetUsedBytes: gauge('epaxos_budget_used_bytes', 'Memory held or reserved for clients: requests and replies.'),
   budgetLimitBytes: gauge('epaxos_budget_limit_bytes', 'Memory budget for the clients of all ports together.'),

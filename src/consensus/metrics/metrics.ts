@@ -74,7 +74,13 @@ export interface StatusMetrics {
    * The logical size of the state, the memory limit of the cluster, and the limit of this replica. Null for a learner,
    * and if the state machine does not report its size, so that no limit applies.
    */
-  readonly memory: { readonly usedBytes: number; readonly limitBytes: number; readonly ownLimitBytes: number } | null
+  readonly memory: {
+    readonly usedBytes: number
+    readonly limitBytes: number
+    readonly ownLimitBytes: number
+    /** Whether the size of this replica's volume sets `ownLimitBytes`. */
+    readonly limitedByDisk: boolean
+  } | null
   readonly oldestUncommittedMs: number
   /** Whether one member proposes the writes of all regions, because conflicts were frequent. */
   readonly fullForwarding: boolean
@@ -123,5 +129,5 @@ export function statusOf(metrics: Metrics): StatusMetrics {
 function memoryOf(metrics: Metrics): StatusMetrics['memory'] {
   const { liveBytes: usedBytes, memoryLimitBytes: limitBytes, ownMemoryLimitBytes: ownLimitBytes } = metrics
   if (usedBytes === null || limitBytes === null || ownLimitBytes === null) return null
-  return { usedBytes, limitBytes, ownLimitBytes }
+  return { usedBytes, limitBytes, ownLimitBytes, limitedByDisk: metrics.memoryLimitedByDisk === 1 }
 }

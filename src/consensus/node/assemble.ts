@@ -8,6 +8,7 @@ import type { Runtime } from '../base/runtime.ts'
 import { claim, withdrawClaim } from '../execution/capabilities.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import { trySnapshot } from '../execution/machine-snapshot.ts'
+import { DISK_SHARES } from '../system/disk-shares.ts'
 import { CLIENT_SHARE, memoryShares } from '../system/memory.ts'
 import { Credentials } from '../tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../transport/server.ts'
@@ -128,6 +129,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
   const listen = options.listen ?? self.address
   const links = { identity, listen, peers, namedHosts, secret, tls: security.tls, server }
   const { budgetBytes, sessionBytes } = memoryShares(options.availableMemoryBytes)
+  const diskSessionBytes = Math.floor(DISK_SHARES.sessions * (disk?.space.totalBytes ?? Number.POSITIVE_INFINITY))
   return new EpochRunner({
     identity,
     epochStart,
@@ -156,8 +158,9 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     sessionTtlMs,
     backlogLimitBytes,
     memoryLimitBytes: options.memoryLimitBytes,
+    defaultMemoryLimitBytes: options.defaultMemoryLimitBytes,
     clientBudgetBytes: CLIENT_SHARE * budgetBytes,
-    ownShares: { peerBytes: (1 - CLIENT_SHARE) * budgetBytes, sessionBytes },
+    ownShares: { peerBytes: (1 - CLIENT_SHARE) * budgetBytes, sessionBytes: Math.min(sessionBytes, diskSessionBytes) },
     upgradeAfterMs,
     forwarding: options.forwarding,
     ...hooks,

@@ -117,7 +117,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   /**
    * The maximum size of the state (`Sizes.liveBytes`), at most 8 GiB. The smallest limit among the members applies.
    * Writes that would exceed it fail with `memory_full`; nothing is evicted. The default is the most that fits into
-   * `availableMemoryBytes`: 265 MiB of 1 GiB, and 1,782 MiB of 4 GiB.
+   * `availableMemoryBytes`: 265 MiB of 1 GiB, and 1,782 MiB of 4 GiB. It is at most an eighth of the volume of `data`.
    */
   readonly memoryLimitBytes?: number
   /**
@@ -174,11 +174,15 @@ export interface ResolvedOptions
       | 'tls'
       | 'advertise'
       | 'checkpointIntervalBytes'
+      | 'memoryLimitBytes'
     >
   > {
   readonly machine: StateMachine
   /** Null for the default. */
   readonly checkpointIntervalBytes: number | null
+  /** Null for the default. */
+  readonly memoryLimitBytes: number | null
+  readonly defaultMemoryLimitBytes: number
   /** Null for a learner. */
   readonly id: number | null
   /** The addresses of the initial members, by id; empty for a learner. */
@@ -347,12 +351,13 @@ function memoryOptions(options: ReplicaOptions) {
     `invalid availableMemoryBytes: must be a positive integer, got ${availableMemoryBytes}`,
   )
   const commandBytes = commandLimit(options, 'maxCommandMemoryBytes')
-  const { memoryLimitBytes = defaultMemoryLimit(availableMemoryBytes, commandBytes) } = options
+  const defaultMemoryLimitBytes = defaultMemoryLimit(availableMemoryBytes, commandBytes)
+  const { memoryLimitBytes = defaultMemoryLimitBytes } = options
   check(
     Number.isInteger(memoryLimitBytes) && memoryLimitBytes >= 1 && memoryLimitBytes <= MAX_MEMORY_LIMIT_BYTES,
     `invalid memoryLimitBytes: must be an integer from 1 to ${MAX_MEMORY_LIMIT_BYTES}, got ${memoryLimitBytes}`,
   )
-  return { availableMemoryBytes, memoryLimitBytes }
+  return { availableMemoryBytes, defaultMemoryLimitBytes, memoryLimitBytes: options.memoryLimitBytes ?? null }
 }
 
 function checkpointOptions(options: ReplicaOptions) {

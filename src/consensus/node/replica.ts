@@ -158,11 +158,10 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
   }
 
   async #start(): Promise<void> {
-    const { logger, durability, machine, memoryLimitBytes } = this.#options
+    const { logger, durability, machine } = this.#options
     const { kind, reason } = this.#server
     logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'selected the WebSocket server for the peer port')
     if (machine.sizes === undefined) logger.info({}, 'no memory limit applies: the state machine has no sizes')
-    else logger.info({ limitBytes: memoryLimitBytes }, 'memory limit of this replica set')
     if (this.#disk !== null) logger.info({ journal: this.#disk.journal.kind }, 'journal opened')
     if (durability === 'memory') {
       logger.warn(
@@ -347,11 +346,12 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
-    const { changeWarning, timeWarnings } = this.#runner
+    const { changeWarning, timeWarnings, memoryLimit } = this.#runner
     const runtimeOf = (id: number) => (id === this.id ? RUNTIME : this.#runtimes.get(id))
     warnings.push(...timeWarnings, ...runtimeWarnings(this.#runner.members, runtimeOf))
     if (changeWarning !== null) warnings.push(changeWarning)
     if (lagging === 1) warnings.push(LAGGING)
+    if (memoryLimit.warning !== null) warnings.push(memoryLimit.warning)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }

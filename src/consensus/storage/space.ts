@@ -47,9 +47,8 @@ export function whyNoSpace(error: unknown): string | null {
 
 /** Monitors the free space under a directory, and checks that the directory has not been removed or replaced. */
 export class DiskSpace {
-  readonly totalBytes: number
-  readonly nearlyFullBytes: number
-  readonly fullBytes: number
+  /** The largest size seen so far. A volume can be enlarged, and the size of a pooled one falls as others fill up. */
+  totalBytes: number
   readonly #directory: string
   readonly #required: RequiredFiles | null
 
@@ -62,8 +61,14 @@ export class DiskSpace {
     this.#directory = directory
     this.#required = required
     this.totalBytes = totalBytes
-    this.nearlyFullBytes = Math.min(NEARLY_FULL_BYTES, totalBytes / 4)
-    this.fullBytes = Math.min(FULL_BYTES, totalBytes / 8)
+  }
+
+  get nearlyFullBytes(): number {
+    return Math.min(NEARLY_FULL_BYTES, this.totalBytes / 4)
+  }
+
+  get fullBytes(): number {
+    return Math.min(FULL_BYTES, this.totalBytes / 8)
   }
 
   /** See {@link RequiredFiles.noSpace}. */
@@ -83,7 +88,8 @@ export class DiskSpace {
       await this.#checkFile(this.#required)
       await Promise.all(this.#required.others.map(inodeOf))
     }
-    const { free } = await sizes(this.#directory)
+    const { total, free } = await sizes(this.#directory)
+    this.totalBytes = Math.max(this.totalBytes, total)
     return this.noSpace === null ? free : 0
   }
 

@@ -15,8 +15,8 @@ function defaultsFor(availableMemoryBytes: number, more = {}) {
 }
 
 test('the default limit is at least 256 MiB in 1 GiB, and 1,700 MiB in 4 GiB', () => {
-  assert.ok(defaultsFor(1024 * MIB).memoryLimitBytes >= 256 * MIB)
-  assert.ok(defaultsFor(4096 * MIB).memoryLimitBytes >= 1700 * MIB)
+  assert.ok(defaultsFor(1024 * MIB).defaultMemoryLimitBytes >= 256 * MIB)
+  assert.ok(defaultsFor(4096 * MIB).defaultMemoryLimitBytes >= 1700 * MIB)
 })
 
 test('the state with its reserve, one command, the sessions and the budget fit, and leave nothing unused', () => {
@@ -27,14 +27,14 @@ test('the state with its reserve, one command, the sessions and the budget fit, 
       const sum = 1.5 * (limit + limit / 8) + 150 * MIB + maxCommandMemoryBytes + sessionBytes + budgetBytes
       assert.ok(sum <= available && (sum > available - 2 * MIB || limit === MAX_MEMORY_LIMIT_BYTES), `${available}`)
     }
-    const { memoryLimitBytes } = defaultsFor(1024 * MIB, { maxCommandMemoryBytes })
-    assert.is(memoryLimitBytes, defaultMemoryLimit(1024 * MIB, maxCommandMemoryBytes))
+    const { defaultMemoryLimitBytes } = defaultsFor(1024 * MIB, { maxCommandMemoryBytes })
+    assert.is(defaultMemoryLimitBytes, defaultMemoryLimit(1024 * MIB, maxCommandMemoryBytes))
   }
 })
 
 test('the default limit is positive on a tiny machine, and never above what the store can address', () => {
-  assert.is(defaultsFor(128 * MIB).memoryLimitBytes, 32 * MIB)
-  assert.is(defaultsFor(2 ** 40).memoryLimitBytes, MAX_MEMORY_LIMIT_BYTES)
+  assert.is(defaultsFor(128 * MIB).defaultMemoryLimitBytes, 32 * MIB)
+  assert.is(defaultsFor(2 ** 40).defaultMemoryLimitBytes, MAX_MEMORY_LIMIT_BYTES)
 })
 
 function limitWith(groups: string, mounts: readonly string[], files: Record<string, string>): number {

@@ -7,6 +7,7 @@ import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointReader, CheckpointStore, CheckpointWriter } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
+import { DISK_SHARES } from '../../system/disk-shares.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup-barrier.ts'
@@ -40,6 +41,9 @@ const MAX_MERGED_SLICES = 64
 /** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
 
+/** The interval between reports of a checkpoint that does not fit. It starts as soon as it fits. */
+const NO_SPACE_REPORT_MS = 60_000
+
 /** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Longer pauses take several. */
 const MAX_TIMER_MS = 500
 
@@ -56,6 +60,8 @@ export interface CheckpointerOptions extends PartOptions {
   readonly journalWriter: { readonly bytes: number }
   readonly store: CheckpointStore
   readonly limits: CheckpointLimits
+  readonly space: { readonly totalBytes?: number } | undefined
+  readonly writeLimits: { isJournalFull: boolean }
   readonly random: () => number
   /** See {@link restoreCheckpoint}. */
   readonly hasState: boolean
@@ -85,6 +91,7 @@ interface CheckpointInProgress {
   readonly before: Point
   /** The memory that the machine's snapshot took at its start. Delaying commands would not reduce it. */
   readonly initialBytes: number
+  readonly liveBytes: number
   isAwaited: boolean
   /** The bytes that the throttle has allowed up to `pacedMs`. */
   allowedBytes: number
@@ -117,7 +124,9 @@ export class Checkpointer implements TurnPart {
   #blockedMs = 0
   /** The limits of the next slice. */
   readonly #slice = { sliceBytes: 0, sliceMs: 0 }
+  /** The size of the last checkpoint, and the logical size of the state in it. */
   #lastBytes = 0
+  #lastLiveBytes = 0
   /** A restart does not need the journal up to this value. */
   #number = 0
   /** The newest checkpoint has no state. Until one has, a restart needs the journal of the previous epoch. */
@@ -127,6 +136,7 @@ export class Checkpointer implements TurnPart {
   /** The first value with a batch that some member has not executed. */
   #owedFrom = Number.POSITIVE_INFINITY
   #retryMs = 0
+  #noSpaceReportMs = 0
   /** A checkpoint may be due or is in progress, so turns must call this part. */
   hasWork = true
   /** All records have been appended to the journal in this turn. */
@@ -151,6 +161,7 @@ export class Checkpointer implements TurnPart {
   async restore(): Promise<number> {
     const { number, bytes, withoutState } = await restoreCheckpoint(this.#options)
     this.#lastBytes = withoutState ? this.#bytesWithState() : bytes
+    this.#lastLiveBytes = this.#liveBytes
     this.#lacksState = withoutState
     if (!withoutState) this.#number = number
     return number
@@ -246,6 +257,20 @@ export class Checkpointer implements TurnPart {
     return this.#options.journal.bytesFrom(this.#owedFrom)
   }
 
+  /** Whether the backlog takes so much of the journal's share of the disk that it should be discarded. */
+  get needsRollover(): boolean {
+    return this.owedBytes > this.#maxJournalBytes / 2
+  }
+
+  /**
+   * Above this size of the journal, writes are refused. Otherwise the journal could take the space of the checkpoint
+   * without which it cannot be trimmed. A state that exceeds its own share of the disk raises it.
+   */
+  get #maxJournalBytes(): number {
+    const totalBytes = this.#options.space?.totalBytes ?? Number.POSITIVE_INFINITY
+    return Math.max(DISK_SHARES.journal * totalBytes, 1.5 * this.#lastBytes)
+  }
+
   /** Whether this epoch's first checkpoint with state is being written. */
   get isWritingState(): boolean {
     return this.#lacksState && this.#writing !== null
@@ -278,6 +303,9 @@ export class Checkpointer implements TurnPart {
 
   poll(nowMs: number): void {
     if (nowMs >= this.#trimMs) this.#trim(nowMs)
+    const { journal, writeLimits } = this.#options
+    writeLimits.isJournalFull = journal.bytes > this.#maxJournalBytes
+    if (writeLimits.isJournalFull) this.hasten()
     if (this.hasWork || !this.#mayBegin || !this.#isGrown(nowMs)) return
     this.hasWork = true
     this.#options.arm()
@@ -397,13 +425,25 @@ export class Checkpointer implements TurnPart {
   }
 
   #isDue(nowMs: number): boolean {
-    const { limits, hasSpace } = this.#options
+    const { limits, hasSpace, logger } = this.#options
     if (!this.#mayBegin || (!this.#wanted.any && !this.#isGrown(nowMs))) return false
     // For a requested checkpoint, a tighter size estimate is good enough.
     const moreBytes = this.#wanted.any ? Math.min(this.#grownBytes, limits.minBytes) : limits.minBytes
-    const fits = hasSpace(this.#lastBytes + moreBytes)
-    if (!fits) this.#wanted.failed(ErrorCode.diskFull, 'not enough disk space')
-    return fits
+    // Deleting data is one way out of a lack of space.
+    const keptShare = this.#liveBytes < this.#lastLiveBytes ? this.#liveBytes / this.#lastLiveBytes : 1
+    const bytes = Math.round(keptShare * this.#lastBytes + moreBytes)
+    if (hasSpace(bytes)) return true
+    this.#wanted.failed(ErrorCode.diskFull, 'not enough disk space')
+    if (nowMs >= this.#noSpaceReportMs) {
+      this.#noSpaceReportMs = nowMs + NO_SPACE_REPORT_MS
+      this.#failures++
+      logger.warn({ bytes }, 'not enough disk space for a checkpoint; the journal cannot be trimmed')
+    }
+    return false
+  }
+
+  get #liveBytes(): number {
+    return this.#options.machine.sizes?.liveBytes ?? 0
   }
 
   /** The growth of the journal since the last checkpoint started. */
@@ -426,7 +466,7 @@ export class Checkpointer implements TurnPart {
   }
 
   get #dueBytes(): number {
-    return Math.max(this.#options.limits.minBytes, this.#lastBytes)
+    return Math.min(Math.max(this.#options.limits.minBytes, this.#lastBytes), this.#maxJournalBytes / 2)
   }
 
   get #dueExecutionMs(): number {
@@ -465,6 +505,7 @@ export class Checkpointer implements TurnPart {
       sinceMs: nowMs,
       before: this.#point,
       initialBytes: execution.waitingBytes,
+      liveBytes: this.#liveBytes,
       isAwaited: this.#wanted.any,
       allowedBytes: 0,
       pacedMs: nowMs,
@@ -498,6 +539,7 @@ export class Checkpointer implements TurnPart {
     this.#number = number
     this.#lacksState = false
     this.#lastBytes = writer.bytes
+    this.#lastLiveBytes = writing.liveBytes
     logger.info({ journal: number, bytes: writer.bytes, ms: Math.round(nowMs - sinceMs) }, 'checkpoint taken')
     this.#trim(nowMs)
     if (this.#writing !== writing) return

@@ -48,8 +48,9 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly commandLimits?: CommandLimits
   /** See `ReplicaOptions.workCredit`; true by default. */
   readonly workCredit?: boolean
-  /** See `ReplicaOptions.memoryLimitBytes`; by default the highest possible limit. */
-  readonly memoryLimitBytes?: number
+  /** See `MemoryLimitOptions` for both. */
+  readonly memoryLimitBytes?: number | null
+  readonly defaultMemoryLimitBytes?: number
   /** The shares of this replica's memory; not limited by default. */
   readonly ownShares?: Shares
   /** The delay of an automatic upgrade after all members support a newer version; a day by default. */

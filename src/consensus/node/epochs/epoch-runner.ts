@@ -85,7 +85,7 @@ export class EpochRunner {
   constructor(given: EpochRunnerOptions<StateMachine>) {
     const options = { ...given, machine: new MachineGate(given.machine) }
     this.#options = options
-    this.memoryLimit = new MemoryLimit(options.machine, options.logger, options.memoryLimitBytes)
+    this.memoryLimit = new MemoryLimit(options.machine, options.logger, options)
     this.budget = new MemoryBudget(options)
     this.maxAllowances = new MaxAllowances(options.commandLimits)
     this.#workCredit = new WorkCredit(options.clock, options.logger, options.workCredit)

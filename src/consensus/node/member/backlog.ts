@@ -12,7 +12,7 @@ const NEAR_INSTANCES = 256
 export interface Backlog {
   /** See {@link backlogBytes}. */
   readonly bytes: number
-  /** See {@link BacklogMemory.needsRollover}. */
+  /** See {@link BacklogMemory.needsRollover} and {@link Checkpointer.needsRollover}. */
   readonly needsRollover?: boolean
   /** Members that have not executed everything that is executed here. */
   readonly lags: readonly Lag[]

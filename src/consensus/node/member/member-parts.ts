@@ -344,6 +344,8 @@ export abstract class MemberParts implements LongCommandListener {
             neededByLearner: () => options.listener.feed?.oldestValue ?? Number.POSITIVE_INFINITY,
             random,
             limits: options.checkpointLimits ?? CHECKPOINT_LIMITS,
+            space,
+            writeLimits: this.limits,
           })
     this.catchUp =
       checkpoints === undefined || this.checkpointer === null

@@ -383,7 +383,8 @@ export class Member extends MemberParts implements ServingParts {
     const { engine, identity } = this.options
     const idOf = (row: number) => (identity.members.members[row] as { readonly id: number }).id
     const lags = this.core.lags.map(({ peer, isUp, instances }) => ({ id: idOf(peer), isUp, instances }))
-    const { needsRollover } = this.backlogMemory
+    const fillsJournal = this.options.backlogLimitBytes !== 0 && this.checkpointer?.needsRollover === true
+    const needsRollover = this.backlogMemory.needsRollover || fillsJournal
     return { bytes: backlogBytes(this.core, engine, this.checkpointer), needsRollover, lags }
   }
 

@@ -4,6 +4,8 @@ import { NEARLY_FULL } from '../clients/writes/groups/write-limits.ts'
 
 /** The free space of a disk. Implementations: the real one in storage/space.ts, and the simulator's. */
 export interface Space {
+  /** The size of the volume as of the last {@link free}; absent if it is unlimited. */
+  readonly totalBytes?: number
   /** Bytes that can still be written. Rejects with an `EpaxosError` with code `storage` if the directory is lost. */
   free(): Promise<number>
   /** Why the last write failed for lack of space, regardless of the free bytes; null or absent if it did not. */

@@ -19,7 +19,7 @@ const machineOf = (liveBytes: number) => ({ sizes: { liveBytes, resultBytes: () 
 /** One of three members, whose state has this size. */
 function member(liveBytes: number) {
   const machine = machineOf(liveBytes)
-  const reservations = new Reservations(new MemoryLimit(machine, SILENT, LIMIT), 3)
+  const reservations = new Reservations(new MemoryLimit(machine, SILENT, { memoryLimitBytes: LIMIT }), 3)
   /** Runs a write that grows the state by `bytes`; returns whether it was allowed to. */
   const write = (bytes: number, requester: Requester) => {
     const grant = reservations.grant(4 * Math.abs(bytes), Math.max(bytes, 0), requester) as Grant
@@ -100,13 +100,13 @@ test('a producer that connects once per job gets one credit, and a worker gets a
 })
 
 test('no limit applies to a state machine that does not report its size', () => {
-  const limit = new MemoryLimit({}, SILENT, 1)
+  const limit = new MemoryLimit({}, SILENT, { memoryLimitBytes: 1 })
   assert.is(new Reservations(limit, 3).grant(MIB, 0, ANY_REQUESTER)?.bytes, Number.POSITIVE_INFINITY)
   assert.is(limit.metrics.memoryLimitBytes, null)
 })
 
 test('the limit of a member counts until the member is removed', () => {
-  const limit = new MemoryLimit(machineOf(0), SILENT, LIMIT)
+  const limit = new MemoryLimit(machineOf(0), SILENT, { memoryLimitBytes: LIMIT })
   limit.heard(1, 2 * LIMIT)
   limit.heard(2, MIB)
   limit.keepOnly(initialMembership(['a:1', 'b:1', 'c:1']))
@@ -118,12 +118,34 @@ test('the limit of a member counts until the member is removed', () => {
 test('the log reports once that the cluster is full, and once that it has room again', () => {
   const lines: string[] = []
   const machine = machineOf(0)
-  const limit = new MemoryLimit(machine, { ...SILENT, warn: (_: object, line: string) => lines.push(line) }, 1000)
+  const logger = { ...SILENT, warn: (_: object, line: string) => lines.push(line) }
+  const limit = new MemoryLimit(machine, logger, { memoryLimitBytes: 1000 })
   for (const bytes of [980, 999, 980, 1010, 900, 980]) {
     machine.sizes.liveBytes = bytes
     limit.poll()
   }
   assert.match(lines.join('\n'), /^the memory limit is reached.*\n.*below the memory limit again$/)
+})
+
+test('the disk caps the default limit, also after it has grown; an explicit limit wins, with a warning', () => {
+  const lines: object[] = []
+  const space = { totalBytes: 512 * MIB }
+  const logger = { ...SILENT, warn: (fields: object) => lines.push(fields) }
+  const limit = new MemoryLimit(machineOf(0), logger, { defaultMemoryLimitBytes: 200 * MIB, space })
+  const state = () => [limit.bytes / MIB, limit.metrics.memoryLimitedByDisk, limit.warning !== null]
+  const growTo = (mib: number) => {
+    space.totalBytes = mib * MIB
+    limit.poll()
+    return state()
+  }
+  assert.equal(state(), [64, 1, false])
+  limit.setOwn(100 * MIB)
+  assert.equal(state(), [100, 0, true])
+  assert.equal(growTo(1024), [100, 0, false])
+  limit.setOwn(null)
+  assert.equal(state(), [128, 1, false])
+  assert.equal(growTo(2048), [200, 0, false])
+  assert.equal(lines, [{ limitBytes: 100 * MIB, diskBytes: 512 * MIB }])
 })
 
 test.run()

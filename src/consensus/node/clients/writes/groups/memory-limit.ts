@@ -1,6 +1,6 @@
 import type { Membership } from '../../../../../core/protocol/membership.ts'
 import type { StateMachine } from '../../../../execution/machine.ts'
-import type { Metrics } from '../../../../metrics/metrics.ts'
+import { DISK_SHARES } from '../../../../system/disk-shares.ts'
 import { MAX_MEMORY_LIMIT_BYTES, RESERVE } from '../../../../system/memory.ts'
 import type { Logger } from '../../../base/logger.ts'
 import type { Requester } from '../../../base/requests.ts'
@@ -10,12 +10,22 @@ import { less } from '../../../flow/miscounts.ts'
 /** The message for a full cluster, in the log and in the status. */
 export const MEMORY_FULL = 'the memory limit is reached: writes that add data are refused'
 
+const ABOVE_DISK = 'the configured memory limit exceeds an eighth of the disk, so checkpoints may not fit'
+
 /**
  * The cluster is reported as full when less than the first fraction of the limit is free, because the last write rarely
  * fits exactly. It stays so until the second fraction is free.
  */
 const FULL = 1 / 100
 const RECOVERED = 1 / 20
+
+export interface MemoryLimitOptions {
+  /** See `ReplicaOptions.memoryLimitBytes`; null or absent for the default. */
+  readonly memoryLimitBytes?: number | null
+  /** The most that fits into the memory; by default the highest possible limit. The disk may lower it. */
+  readonly defaultMemoryLimitBytes?: number
+  readonly space?: { readonly totalBytes?: number }
+}
 
 /**
  * The memory limit of the cluster as one replica knows it, across epochs: the smallest limit among the members, which
@@ -25,17 +35,25 @@ const RECOVERED = 1 / 20
 export class MemoryLimit implements TurnPart {
   readonly #machine: Pick<StateMachine, 'sizes'>
   readonly #logger: Logger
-  readonly #configuredBytes: number
-  #ownBytes: number
+  readonly #options: MemoryLimitOptions
+  /** The limit that {@link setOwn} has set. */
+  #overrideBytes: number | null = null
+  #ownBytes = 0
+  #source: 'configuration' | 'memory' | 'disk' = 'memory'
+  /** The size of the volume from which the own limit was derived. */
+  #diskBytes: number | undefined
+  /** Why the own limit is unsafe; null if it is not. */
+  warning: string | null = null
   /** The limits of the other members, by id. */
   readonly #peers = new Map<number, number>()
-  #bytes: number
+  #bytes = 0
   #wasFull = false
 
-  constructor(machine: Pick<StateMachine, 'sizes'>, logger: Logger, bytes = MAX_MEMORY_LIMIT_BYTES) {
+  constructor(machine: Pick<StateMachine, 'sizes'>, logger: Logger, options: MemoryLimitOptions = {}) {
     this.#machine = machine
     this.#logger = logger
-    this.#configuredBytes = this.#ownBytes = this.#bytes = bytes
+    this.#options = options
+    this.#deriveOwn()
   }
 
   /** The limit of the cluster. */
@@ -56,7 +74,25 @@ export class MemoryLimit implements TurnPart {
 
   /** See `Requests.setMemoryLimit`. */
   setOwn(bytes: number | null): void {
-    this.#ownBytes = Math.min(bytes ?? this.#configuredBytes, MAX_MEMORY_LIMIT_BYTES)
+    this.#overrideBytes = bytes
+    this.#deriveOwn()
+  }
+
+  #deriveOwn(): void {
+    const { memoryLimitBytes = null, defaultMemoryLimitBytes = MAX_MEMORY_LIMIT_BYTES, space } = this.#options
+    const diskBytes = space?.totalBytes
+    const capBytes = Math.floor(DISK_SHARES.data * (diskBytes ?? Number.POSITIVE_INFINITY))
+    const explicitBytes = this.#overrideBytes ?? memoryLimitBytes
+    const limitBytes = Math.min(explicitBytes ?? Math.min(defaultMemoryLimitBytes, capBytes), MAX_MEMORY_LIMIT_BYTES)
+    this.#diskBytes = diskBytes
+    this.#source = explicitBytes !== null ? 'configuration' : limitBytes === capBytes ? 'disk' : 'memory'
+    this.warning = this.#machine.sizes !== undefined && limitBytes > capBytes ? ABOVE_DISK : null
+    if (this.#machine.sizes !== undefined && limitBytes !== this.#ownBytes) {
+      this.#logger.info({ limitBytes, source: this.#source }, 'memory limit of this replica set')
+      if (this.warning !== null) this.#logger.warn({ limitBytes, diskBytes }, this.warning)
+    }
+    this.#ownBytes = limitBytes
+    this.#bytes ||= limitBytes
     this.#update()
   }
 
@@ -73,8 +109,9 @@ export class MemoryLimit implements TurnPart {
     this.#update()
   }
 
-  /** Logs when the cluster becomes full, and when it has room again. */
+  /** Follows the size of the volume. Logs when the cluster becomes full, and when it has room again. */
   poll(): void {
+    if (this.#options.space?.totalBytes !== this.#diskBytes) this.#deriveOwn()
     const isFull = this.#isFull
     if (isFull === this.#wasFull) return
     this.#wasFull = isFull
@@ -86,26 +123,29 @@ export class MemoryLimit implements TurnPart {
     return this.freeBytes < (this.#wasFull ? RECOVERED : FULL) * this.#bytes
   }
 
-  get metrics(): Pick<Metrics, 'liveBytes' | 'memoryLimitBytes' | 'ownMemoryLimitBytes' | 'memoryFull'> {
+  get metrics() {
     const liveBytes = this.#machine.sizes?.liveBytes ?? null
     return {
       liveBytes,
       memoryLimitBytes: liveBytes === null ? null : this.#bytes,
       ownMemoryLimitBytes: liveBytes === null ? null : this.#ownBytes,
+      memoryLimitedByDisk: Number(liveBytes !== null && this.#source === 'disk'),
       memoryFull: Number(this.#isFull),
     }
   }
 
+  /** Names the member whose limit applies. Only that member knows the source of its limit. */
   get #logFields(): object {
-    return { liveBytes: this.#machine.sizes?.liveBytes, limitBytes: this.#bytes }
+    const [member] = [...this.#peers].find(([, limit]) => limit === this.#bytes) ?? []
+    const origin = this.#bytes === this.#ownBytes ? { member: 'this replica', source: this.#source } : { member }
+    return { liveBytes: this.#machine.sizes?.liveBytes, limitBytes: this.#bytes, ...origin }
   }
 
   #update(): void {
     const bytes = Math.min(this.#ownBytes, ...this.#peers.values())
     if (bytes === this.#bytes) return
     this.#bytes = bytes
-    const [member = 'this replica'] = [...this.#peers].find(([, limit]) => limit === bytes) ?? []
-    this.#logger.info({ ...this.#logFields, member }, 'memory limit of the cluster changed')
+    this.#logger.info(this.#logFields, 'memory limit of the cluster changed')
   }
 }
 

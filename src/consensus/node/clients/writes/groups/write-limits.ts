@@ -8,6 +8,8 @@ import type { TurnPart } from '../../../base/turn-part.ts'
 /** The message for a nearly full disk, in the log, in the status, and for refused writes. */
 export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 
+const JOURNAL_FULL = 'the journal fills its share of the disk until a checkpoint or a catch-up ends; retry shortly'
+
 /**
  * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
  * disk, in the backlog for a lagging member, or in the session registry. The components that monitor these resources
@@ -16,6 +18,8 @@ export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
   onlyReads = false
+  /** While the journal exceeds its share of the disk, writes must wait until it is trimmed. */
+  isJournalFull = false
   /**
    * While the backlog is far above its limit, or above its memory, groups larger than this many bytes are accepted only
    * if they are read-only.
@@ -52,6 +56,7 @@ export class WriteLimits {
         throw new EpaxosError(ErrorCode.readOnly, 'the cluster is read-only since its final backup')
       }
       if (this.onlyReads) throw new EpaxosError(ErrorCode.diskFull, NEARLY_FULL)
+      if (this.isJournalFull) throw new EpaxosError(ErrorCode.busy, JOURNAL_FULL)
     }
     if (bytes > this.maxWriteBytes.backlog || bytes > this.maxWriteBytes.memory) {
       const message = 'writes are throttled while a replica catches up or is down; retry shortly'
