@@ -1,4 +1,13 @@
-import { closeSync, fdatasyncSync, fstatSync, ftruncateSync, openSync, readSync, writeSync } from 'node:fs'
+import {
+  closeSync,
+  fdatasyncSync,
+  fstatSync,
+  ftruncateSync,
+  openSync,
+  readSync,
+  truncateSync,
+  writeSync,
+} from 'node:fs'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { MAP_BYTES } from './environment.ts'
 
@@ -205,9 +214,10 @@ export interface Meta {
  *
  * @param what what the file is part of, for error messages
  * @param readOnly if true, a short file is reported as corrupt instead of being extended
+ * @returns the length of the file according to its meta pages
  * @throws EpaxosError `corrupt`
  */
-export function checkDataFile(what: string, path: string, readOnly = false): void {
+export function checkDataFile(what: string, path: string, readOnly = false): number {
   const where = `${what} ${path}`
   const file = openSync(path, readOnly ? 'r' : 'r+')
   try {
@@ -230,17 +240,20 @@ export function checkDataFile(what: string, path: string, readOnly = false): voi
       const corruption = check.findCorruption(tree)
       if (corruption) throw corrupt(where, corruption)
     }
+    return bytes
   } finally {
     closeSync(file)
   }
 }
 
 /**
- * Rewrites the newer meta page of a verified file with the same bytes. The process that wrote it may have been killed,
- * or its write may have failed. The page may then exist only in the page cache, marked as clean, so that no flush would
- * write it. The tree pages were synced before it.
+ * Verifies a file that LMDB will write to, and repairs what a failed write of an earlier process may have left:
+ * - Pages after the last transaction are removed. ext4 can lose all later writes to blocks that a failed write added.
+ * - The newer meta page is rewritten with the same bytes. It may exist only in the page cache, marked as clean, so that
+ *   no flush would write it. The tree pages were synced before it.
  */
-export function writeMetaAgain(path: string): void {
+export function recoverDataFile(what: string, path: string): void {
+  truncateSync(path, checkDataFile(what, path))
   writeNewestMeta(path, 0n)
 }
 

@@ -7,7 +7,7 @@ import { freeAddressSpace } from '../system/limits.ts'
 import type { NumberedRecord, RecordFile, RecordFiles } from './checkpoint-format.ts'
 import { FileCheckpoints } from './checkpoint-store.ts'
 import type { CheckpointOrigin, CheckpointStore } from './checkpoints.ts'
-import { checkDataFile } from './datafile.ts'
+import { checkDataFile, recoverDataFile } from './datafile.ts'
 import {
   assertFreeSpace,
   checkAddressSpace,
@@ -92,7 +92,8 @@ class CheckpointDirectories implements RecordFiles {
     const dataFile = join(path, 'data.mdb')
     try {
       if (purpose !== 'opened') makeDirectory(path)
-      if (existsSync(dataFile)) checkDataFile('checkpoint', dataFile)
+      const prepare = purpose === 'opened' ? checkDataFile : recoverDataFile
+      if (existsSync(dataFile)) prepare('checkpoint', dataFile)
       else if (purpose === 'opened') throw new EpaxosError(ErrorCode.corrupt, `${dataFile} is missing`)
       return new Environment(path)
     } catch (error) {

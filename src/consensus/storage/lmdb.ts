@@ -3,7 +3,7 @@ import { dirname, join, resolve } from 'node:path'
 import type { Database, RootDatabase } from 'lmdb'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { freeAddressSpace } from '../system/limits.ts'
-import { checkDataFile, replaceRefusedMeta, writeMetaAgain } from './datafile.ts'
+import { recoverDataFile, replaceRefusedMeta } from './datafile.ts'
 import {
   assertFreeSpace,
   checkAddressSpace,
@@ -80,10 +80,7 @@ export class LmdbJournal extends DiskJournal {
       await loadLmdb()
       makeDirectory(path)
       const dataFile = join(path, DATA_FILE)
-      if (existsSync(dataFile)) {
-        checkDataFile('journal', dataFile)
-        writeMetaAgain(dataFile)
-      }
+      if (existsSync(dataFile)) recoverDataFile('journal', dataFile)
       const journal = new LmdbJournal(path)
       await syncDirectory(path)
       await syncDirectory(dirname(path))

@@ -266,6 +266,8 @@ export class Segment implements SegmentHeader {
   async extendFor(bytes: number): Promise<void> {
     if (this.hasSpaceFor(bytes)) return
     const length = this.#end + bytes
+    // An earlier attempt may have failed. ext4 can lose all later writes to the blocks that a failed write has added.
+    await (this.#handle as FileHandle).truncate(this.bytes)
     await this.#fill(this.bytes, length)
     this.bytes = length
   }
@@ -379,20 +381,23 @@ function corrupt(path: string, why: string): EpaxosError {
 const NAME = /^[1-9]\d*$/
 
 /**
- * The segments of a journal, in order, without those whose values are all trimmed.
+ * The segments of a journal, in order, without those whose values are all trimmed. Those are not even read: after a
+ * power loss, a removed file may be back, with the bytes of another file that has reused its blocks.
  *
  * @param isInUse a replica is using the journal, so files may appear and disappear while they are read
  * @throws EpaxosError `corrupt`
  */
 export function readSegments(directory: string, isInUse: boolean): Segment[] {
-  const segments = numbersIn(directory).flatMap(
-    (number) => ifThere(isInUse, () => Segment.read(directory, number, isInUse)) ?? [],
-  )
-  const trim = trimOf(segments)
-  const oldest = segments.findLastIndex(({ last, first }) => last !== null && first <= trim)
-  const needed = segments.slice(Math.max(0, oldest))
-  if (!isInUse) check(directory, needed, trim)
-  return needed
+  const segments: Segment[] = []
+  for (const number of newestFirst(directory)) {
+    const segment = ifThere(isInUse, () => Segment.read(directory, number, isInUse))
+    if (segment !== null) segments.unshift(segment)
+    // The replica has moved on to a segment that was still empty when it was read.
+    else if (segments.every(({ last }) => last === null)) return readSegments(directory, isInUse)
+    if (segment?.last && segment.first <= trimOf(segments)) break
+  }
+  if (!isInUse) check(directory, segments, trimOf(segments))
+  return segments
 }
 
 /** All values of a journal, in order. Throws as {@link readSegments} does. */
@@ -409,20 +414,25 @@ export function* readValues(directory: string, isInUse: boolean): Generator<Numb
   }
 }
 
-/** Removes the files that are not in `segments`: trimmed and unfinished ones. */
+/** Removes the files that are not in `segments`: trimmed, unused and unfinished ones. */
 export async function removeOthers(directory: string, segments: readonly Segment[]): Promise<void> {
+  // A start reads the unused ones, so they must leave no gap, and lose their names before their blocks are reused.
+  for (const number of newestFirst(directory).filter((other) => other > (segments.at(-1) as Segment).number)) {
+    await rename(join(directory, `${number}`), join(directory, `${UNFINISHED}${number}`))
+    await syncDirectory(directory)
+  }
   const isOther = (name: string) => !segments.some(({ number }) => name === `${number}`)
   const ours = readdirSync(directory).filter((name) => NAME.test(name) || name.startsWith(UNFINISHED))
   for (const name of ours.filter(isOther)) await unlink(join(directory, name))
 }
 
 export function hasSegments(directory: string): boolean {
-  return numbersIn(directory).length > 0
+  return newestFirst(directory).length > 0
 }
 
-function numbersIn(directory: string): number[] {
+function newestFirst(directory: string): number[] {
   const names = readdirSync(directory).filter((name) => NAME.test(name))
-  return names.map(Number).sort((a, b) => a - b)
+  return names.map(Number).sort((a, b) => b - a)
 }
 
 function trimOf(segments: readonly Segment[]): number {
