@@ -12,9 +12,8 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { MAP_BYTES } from './environment.ts'
 
 /**
- * Checks the trees of an LMDB data file, page by page, without LMDB. LMDB trusts its pages, so an overwritten page ends
- * the process (by an assertion, or an address outside the map). Offsets are in bytes, numbers little-endian (struct
- * MDB_page_header, MDB_node, MDB_db and MDB_ovpage of lmdb's own mdb.c).
+ * Checks the trees of an LMDB data file, page by page, without LMDB. Offsets are in bytes, numbers little-endian
+ * (struct MDB_page_header, MDB_node, MDB_db and MDB_ovpage of lmdb's own mdb.c).
  */
 
 export interface PageFile {
@@ -201,16 +200,14 @@ export interface Meta {
 }
 
 /**
- * Checks an LMDB data file before LMDB maps it, because LMDB trusts what it maps: a page beyond the end of the file, or
- * an overwritten page, kills the process.
+ * Checks an LMDB data file before LMDB maps it, because LMDB trusts what it maps, and corruption can crash it.
  *
  * Detected: an empty or foreign file, overwritten meta pages, another version's layout, and corrupt tree pages. A file
  * that is shorter than its meta pages say is extended with zeros. It may be intact, since LMDB does not write free
  * pages at the end; if it is not, the zeros are detected as corruption.
  *
- * Not detected: changed bytes within values (LMDB has no checksums, but the records in the values do), within keys, and
- * within the lists of free pages. The check skips large values. It reads the pages with keys and small values once,
- * shortly before LMDB reads them.
+ * The check is not complete, because LMDB has no checksums; the records in the values have their own. It skips large
+ * values. It reads the pages with keys and small values once, shortly before LMDB reads them.
  *
  * @param what what the file is part of, for error messages
  * @param readOnly if true, a short file is reported as corrupt instead of being extended

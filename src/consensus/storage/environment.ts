@@ -59,7 +59,8 @@ export async function loadLmdb(): Promise<void> {
 /**
  * Opens an LMDB environment with numeric keys and binary values in an existing directory. The writes of one turn of the
  * event loop form one transaction with one sync; see {@link committed}. lmdb keeps a pointer to each value until then.
- * Throws the file system's error if there is no space for the files. {@link loadLmdb} must have resolved.
+ * lmdb has crashed the process instead of reporting errors, so its resources are checked first, and the error of the
+ * file system is thrown. {@link loadLmdb} must have resolved.
  */
 export function openEnvironment(path: string): RootDatabase<Uint8Array, number> {
   if (lmdb === undefined) throw new Error('lmdb is not loaded')
@@ -87,7 +88,7 @@ export async function committed(environment: RootDatabase<Uint8Array, number>, w
   if (needsFlush()) await promisify(Reflect.get(environment, 'sync')).call(environment)
 }
 
-/** LMDB also crashes the process if it runs out of file descriptors. */
+/** Throws the system's error unless there are enough file descriptors for an environment. */
 function checkDescriptors(): void {
   const opened: number[] = []
   try {
@@ -97,7 +98,7 @@ function checkDescriptors(): void {
   }
 }
 
-/** LMDB crashes the process if space, inodes or quota run out while it creates its two files, so probe with others. */
+/** Throws the file system's error unless two files like those of an environment can be created. */
 function tryToMakeFiles(path: string): void {
   const files = ['.space-1', '.space-2'].map((name) => join(path, name))
   try {
@@ -108,7 +109,7 @@ function tryToMakeFiles(path: string): void {
 }
 
 /**
- * LMDB crashes the process if it cannot map its file. Throws an `EpaxosError` with code `resources` instead.
+ * Throws an `EpaxosError` with code `resources` unless a data file can be mapped. Precedes {@link openEnvironment}.
  *
  * @param what names the file
  */

@@ -158,7 +158,7 @@ class Environment implements RecordFile {
   }
 
   read(key: number): Uint8Array | null {
-    // Closing the environment unmaps LMDB's memory; reading it afterwards would crash the process.
+    // Closing the environment unmaps LMDB's memory, so no read may follow.
     if (this.#closing !== null) throw new EpaxosError(ErrorCode.closed, `checkpoint ${this.#path} is closed`)
     try {
       const record = this.#records.get(key)

@@ -148,7 +148,7 @@ export class LmdbJournal extends DiskJournal {
   }
 
   protected async closeFiles(): Promise<void> {
-    // Closing the environment unmaps LMDB's memory; a cursor that kept reading would crash the process.
+    // Closing the environment unmaps LMDB's memory, so no cursor may outlive it.
     for (const range of this.#scans) range.return(undefined)
     await this.#environment.close()
   }

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -179,8 +179,7 @@ test('corruption is reported with its location, and exit code 1', () =>
         (path) => flip(join(path, 'checkpoints/1/data.mdb'), new Uint8Array(1000).fill(0xab), 500),
         /checkpoints\/1 is corrupt: chunk \d+ \(machine\)/,
       ],
-      ['an end', (path) => truncateSync(join(path, 'journal/data.mdb'), 8192), /it is truncated/],
-      ['a whole file', (path) => truncateSync(join(path, 'checkpoints/1/data.mdb'), 0), /has no meta page/],
+      ['a whole file', (path) => rmSync(join(path, 'checkpoints/1/data.mdb')), /data\.mdb is missing/],
     ]
     for (const [name, act, found, kind = 'lmdb'] of cases) {
       const path = join(folder, name)

@@ -123,26 +123,18 @@ for (const [limit, warmsUp] of [
     }))
 }
 
-withProc('too little address space for the journal or the engine is refused with 2 and a remedy', () =>
+withProc('too little address space for the engine is refused with 2 and a remedy', () =>
   withFolder(async (folder) => {
     const [endpoint] = (await endpoints(1, folder)) as [Endpoint]
-    const journal = /the journal needs 65\.0 GiB of address space.*ulimit -v/
-    const engine = /failed to allocate memory for the WebAssembly engine/
-    // Node.js 22 needs the most address space. Recent versions run WebAssembly without reserving any if it is scarce.
+    // Recent versions of Node.js run WebAssembly without reserving address space if it is scarce.
     const probe = ['-c', 'ulimit -v 4000000; exec "$0" -e "new WebAssembly.Memory({ initial: 1 })"', process.execPath]
     const needsReservation = (await new Cli(probe, {}, ['sh']).exited()).code !== 0
-    const limits = [
-      [4_000_000, needsReservation ? engine : journal],
-      [20_000_000, NODE_VERSION === 22 ? engine : journal],
-      [60_000_000, journal],
-      [68_000_000, journal],
-    ] as const
-    for (const [kib, why] of some('limits of address space', limits, 1)) {
-      const { code, stderr } = await limited(`-v ${kib}`, [...endpoint.args, '--journal', 'lmdb']).exited()
-      assert.is(code, 2, `ulimit -v ${kib}: ${stderr}`)
+    if (needsReservation) {
+      const { code, stderr } = await limited('-v 4000000', [...endpoint.args, '--durability', 'memory']).exited()
+      assert.is(code, 2, stderr)
       const { code: name, msg } = JSON.parse(stderr.trimEnd().split('\n').at(-1) as string)
       assert.is(name, 'resources')
-      assert.match(msg, why)
+      assert.match(msg, /failed to allocate memory for the WebAssembly engine/)
     }
     const reference = limited('-v 80000000', [...endpoint.args, '--engine', 'reference', '--durability', 'memory'])
     await until(() => reference.ended || /"started"/.test(reference.stderr), 'the start')

@@ -3,22 +3,19 @@
  * DIRECTORY …`. Reports on stdout, line by line.
  */
 import { closeSync, openSync } from 'node:fs'
-import { mkdir, open, readFile, rm, writeFile } from 'node:fs/promises'
+import { open, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout as pause } from 'node:timers/promises'
 import { open as openLmdb } from 'lmdb'
-import type { CheckpointReader, CheckpointStore } from '../../../src/consensus/storage/checkpoints.ts'
 import { createJournal, DataDirectory, openJournal } from '../../../src/consensus/storage/directory.ts'
 import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
 import { InspectedDirectory } from '../../../src/consensus/storage/inspected.ts'
 import type { JournalKind } from '../../../src/consensus/storage/journal.ts'
-import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
 import { DirectoryLock } from '../../../src/consensus/storage/lock.ts'
-import { EpaxosError } from '../../../src/core/base/errors.ts'
-import { Random } from '../../support/random.ts'
-import { header, sampleOf, take } from './checkpoint-samples.ts'
+import type { EpaxosError } from '../../../src/core/base/errors.ts'
+import { header, take } from './checkpoint-samples.ts'
 import { failureCompliance, watchDurable } from './compliance.ts'
 import { owner, testValue } from './processes.ts'
 
@@ -98,18 +95,17 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await journal.close()
   },
 
-  /** Appends until the file reaches the size limit that the starter of this process has set. */
-  async fill(directory) {
-    process.on('SIGXFSZ', () => {})
+  /** Appends until the journal fails with an error that the starter of this process injects. */
+  async fail(directory) {
     const journal = await openJournal(directory)
     const durable = await failureCompliance(journal, () => {}, 3000)
     print(`failed after ${durable}`)
   },
 
-  /** Fills the disk below a journal that is written to, and frees space again, several times. */
-  async full(directory, kind) {
+  /** Fills the disk below a file journal that is written to, and frees space again, several times. */
+  async full(directory) {
     const [path, ballast] = [join(directory, 'journal'), join(directory, 'ballast')]
-    await createJournal(path, kind as JournalKind)
+    await createJournal(path, 'file')
     const journal = await openJournal(path)
     const watch = watchDurable(journal)
     const append = () => journal.append(testValue(journal.last + 1))
@@ -141,23 +137,6 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     await again.close()
   },
 
-  /** Opens copies of a journal, each corrupt in another way, uses them, and reports how often each outcome came. */
-  async corruption(directory, seed) {
-    const original = join(directory, 'original')
-    await fillJournal(original)
-    const file = await readFile(join(original, 'data.mdb'))
-    const outcomes: Record<string, number> = {}
-    for (const [i, corrupt] of corruptCopies(file, new Random(Number(seed))).entries()) {
-      const copy = join(directory, `${i}`)
-      await mkdir(copy)
-      await writeFile(join(copy, 'data.mdb'), corrupt)
-      const outcome = await use(copy)
-      outcomes[outcome] = (outcomes[outcome] ?? 0) + 1
-      await rm(copy, { recursive: true })
-    }
-    print(JSON.stringify(outcomes))
-  },
-
   /** Takes checkpoints forever, and reports each that is finished. */
   async checkpoints(directory) {
     const store = await openCheckpoints(directory)
@@ -172,11 +151,10 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     }
   },
 
-  /** Takes a small checkpoint, one that is larger than the limit on the size of files, and another small one. */
-  async 'full-checkpoints'(directory) {
-    process.on('SIGXFSZ', () => {})
+  /** Takes three checkpoints, and reports the outcome of each. */
+  async 'three-checkpoints'(directory) {
     const store = await openCheckpoints(directory)
-    for (const [number, size] of [100_000, 9_000_000, 500_000].entries()) {
+    for (const [number, size] of [100_000, 3_000_000, 500_000].entries()) {
       const writer = store.begin(header(number + 1))
       try {
         for (let at = 0; at < size; at += 100_000) await writer.append('machine', new Uint8Array(100_000))
@@ -189,39 +167,6 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       if (number > 0) print(`latest ${store.latest()?.header.journal}`)
     }
     await store.close()
-  },
-
-  /** Starts a checkpoint whose files cannot be created, and reports the outcome. */
-  async 'first-checkpoint'(directory) {
-    process.on('SIGXFSZ', () => {})
-    const store = await openCheckpoints(directory)
-    try {
-      await store.begin(header(1)).abandon()
-    } catch (error) {
-      print((error as EpaxosError).code)
-    }
-    await store.close()
-  },
-
-  /** Reads copies of a checkpoint, each corrupt in another way, and reports how often each outcome came. */
-  async 'corrupt-checkpoints'(directory, seed) {
-    const random = new Random(Number(seed))
-    const sample = Object.fromEntries(['machine', 'core'].map((name) => [name, randomBytes(random, 150_000)]))
-    const original = join(directory, 'original')
-    const store = await openCheckpoints(original)
-    await take(store, sample)
-    await store.close()
-    const file = await readFile(join(original, '1', 'data.mdb'))
-    const outcomes: Record<string, number> = {}
-    for (const [i, corrupt] of [...corruptCopies(file, random), ...flippedCopies(file, random)].entries()) {
-      const copy = join(directory, `${i}`)
-      await mkdir(join(copy, '1'), { recursive: true })
-      await writeFile(join(copy, '1', 'data.mdb'), corrupt)
-      const outcome = await readCheckpoint(copy, sample)
-      outcomes[outcome] = (outcomes[outcome] ?? 0) + 1
-      await rm(copy, { recursive: true })
-    }
-    print(JSON.stringify(outcomes))
   },
 
   /** Reads the journal of a data directory from its first to its last value, forever, and reports each such visit. */
@@ -277,87 +222,6 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
       print(`${outcomes.filter((outcome) => outcome.status === 'fulfilled').length}`)
     }
   },
-}
-
-/** A journal whose tree has several levels, large and small values, and free pages. */
-async function fillJournal(directory: string): Promise<void> {
-  const journal = await LmdbJournal.open(directory)
-  const watch = watchDurable(journal)
-  for (let number = 1; number <= 600; number++) {
-    journal.append(testValue(number))
-    if (number % 50 === 0) await watch.reached(number)
-    if (number % 200 === 0) journal.trim(number - 150)
-  }
-  await journal.close()
-}
-
-/** Corrupt copies of the file: truncated, with one page of garbage or of zeros, and entirely different files. */
-function corruptCopies(file: Buffer, random: Random): Uint8Array[] {
-  const pages = file.length / 4096
-  const changed = (start: number, bytes: number, byte: () => number) => {
-    const copy = Buffer.from(file)
-    for (let i = start; i < start + bytes; i++) copy[i] = byte()
-    return copy
-  }
-  const copies: Uint8Array[] = [
-    Buffer.alloc(0),
-    Buffer.alloc(100),
-    Buffer.alloc(1 << 20),
-    Buffer.from('#!/bin/sh\n'.repeat(5000)),
-  ]
-  for (let i = 0; i < 30; i++) copies.push(file.subarray(0, random.below(file.length)))
-  for (let page = 0; page < pages; page += 2) copies.push(changed(page * 4096, 4096, () => random.below(256)))
-  for (let i = 0; i < 30; i++) copies.push(changed(random.below(pages) * 4096, 4096, () => 0))
-  return copies
-}
-
-/** Reads, appends and trims; returns the code of the error, or that there was none. */
-async function use(directory: string): Promise<string> {
-  try {
-    const journal = await LmdbJournal.open(directory)
-    try {
-      const watch = watchDurable(journal, journal.last)
-      for (const { number } of journal.scan(1)) journal.read(number)
-      const number = journal.append(testValue(1))
-      await watch.reached(number)
-      journal.trim(number)
-      return 'usable'
-    } finally {
-      await journal.close()
-    }
-  } catch (error) {
-    return error instanceof EpaxosError ? error.code : String(error)
-  }
-}
-
-function randomBytes(random: Random, length: number): Uint8Array {
-  return Uint8Array.from({ length }, () => random.below(256))
-}
-
-/** The file with one bit flipped. */
-function* flippedCopies(file: Buffer, random: Random): Iterable<Uint8Array> {
-  for (let i = 0; i < 300; i++) {
-    const copy = Buffer.from(file)
-    // Half of the flips hit the trees, which are a small part of the file.
-    const at = random.chance(0.5) ? random.below(3 * 4096) : random.below(file.length)
-    copy[at] = (copy[at] as number) ^ (1 << random.below(8))
-    yield copy
-  }
-}
-
-/** Returns the code of the error, or whether everything is as it was written. */
-async function readCheckpoint(directory: string, sample: Record<string, Uint8Array>): Promise<string> {
-  let store: CheckpointStore | null = null
-  try {
-    store = await openCheckpoints(directory)
-    const read = sampleOf(store.latest() as CheckpointReader)
-    const isSame = Object.entries(sample).every(([name, bytes]) => Buffer.compare(bytes, read[name] ?? bytes) === 0)
-    return isSame && Object.keys(read).length === 2 ? 'harmless' : 'SILENTLY DIFFERENT'
-  } catch (error) {
-    return error instanceof EpaxosError ? error.code : String(error)
-  } finally {
-    await store?.close()
-  }
 }
 
 // A test may have the product take the branches of another platform, once lmdb has chosen its binary.

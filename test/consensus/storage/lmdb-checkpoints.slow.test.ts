@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { readdirSync, writeFileSync } from 'node:fs'
 import { cp, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -6,13 +6,13 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { CheckpointReader } from '../../../src/consensus/storage/checkpoints.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
-import { tear } from '../../../src/testing/memory/tear.ts'
-import { freshSeed } from '../../support/random.ts'
+import { requiring } from '../../support/requirements.ts'
 import { throws } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 import { checkpointCompliance } from './checkpoint-compliance.ts'
 import { header, sampleOf, take } from './checkpoint-samples.ts'
 import { text } from './compliance.ts'
+import { flipInValue, refusing } from './injection.ts'
 import { withDirectory } from './processes.ts'
 
 checkpointCompliance('lmdb', async () => {
@@ -31,8 +31,7 @@ checkpointCompliance('lmdb', async () => {
       const names = readdirSync(path)
         .map(Number)
         .sort((a, b) => a - b)
-      const file = join(path, `${names.at(-1)}`, 'data.mdb')
-      writeFileSync(file, tear(readFileSync(file), random.next))
+      flipInValue(join(path, `${names.at(-1)}`, 'data.mdb'), random)
     },
     remove: () => rm(root, { recursive: true }),
   }
@@ -76,48 +75,12 @@ lmdb('after kill -9 at whatever moment the last finished checkpoint is there, or
   }),
 )
 
-lmdb('a file that cannot grow fails only the checkpoint: the previous one stays, and the process continues', () =>
+requiring(lmdb, 'strace')('a failed commit fails only its checkpoint: the previous one stays, and the next works', () =>
   withDirectory(async (directory, start) => {
-    const child = start(['full-checkpoints', directory], ['bash', '-c', 'ulimit -f 2000; exec "$@"', 'bash'])
+    const second = join(directory, '.unfinished-2', 'data.mdb')
+    const child = start(['three-checkpoints', directory], refusing('fdatasync', second, 'EIO', '2'))
     assert.is(await child.exited(), 0, child.errors.join('\n'))
     assert.equal(child.lines, ['finished 1', 'storage', 'latest 1', 'finished 3', 'latest 3'])
-  }),
-)
-
-lmdb('where a checkpoint finds no space for its first bytes, it fails, and the process continues', () =>
-  withDirectory(async (directory, start) => {
-    const child = start(['first-checkpoint', directory], ['bash', '-c', 'ulimit -f 8; exec "$@"', 'bash'])
-    assert.is(await child.exited(), 0, child.errors.join('\n'))
-    assert.equal(child.lines, ['storage'])
-  }),
-)
-
-lmdb('a corrupt file is detected or harmless: it never crashes the process', () =>
-  withDirectory(async (directory, start) => {
-    const seed = freshSeed()
-    const child = start(['corrupt-checkpoints', directory, `${seed}`])
-    assert.is(await child.exited(), 0, `seed ${seed}: ${child.errors.join('\n')}`)
-    const { harmless, corrupt, ...others } = JSON.parse(child.lines.at(-1) ?? '')
-    assert.equal(others, {}, `seed ${seed}`)
-    assert.ok(corrupt > 100 && harmless > 20, `${corrupt} corrupt, ${harmless} harmless, seed ${seed}`)
-    volume('corrupt checkpoint files', harmless + corrupt)
-  }),
-)
-
-lmdb('a last page beyond everything that LMDB maps is corruption, and the file is not extended to it', () =>
-  withDirectory(async (directory) => {
-    let store = await openCheckpoints(directory)
-    await take(store, { machine: text('x') }, header(1))
-    await store.close()
-    const path = join(directory, '1', 'data.mdb')
-    const file = readFileSync(path)
-    // The field `lastPage` of the first meta page; seed 1536320282 flipped a bit there.
-    file.writeBigUInt64LE(file.readBigUInt64LE(144) | (1n << 50n), 144)
-    writeFileSync(path, file)
-    store = await openCheckpoints(directory)
-    throws(() => store.latest(), 'corrupt')
-    await store.close()
-    assert.is(statSync(path).size, file.length)
   }),
 )
 

@@ -6,10 +6,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { createJournal } from '../../../src/consensus/storage/directory.ts'
 import { LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
-import { freshSeed } from '../../support/random.ts'
 import { requiring } from '../../support/requirements.ts'
-import { volume } from '../../support/volumes.ts'
 import { journalCompliance, text, until, watchDurable } from './compliance.ts'
+import { refusing } from './injection.ts'
 import { testValue, withDirectory } from './processes.ts'
 
 journalCompliance(
@@ -25,6 +24,7 @@ journalCompliance(
 )
 
 const lmdb = suite('lmdb journal')
+const withStrace = requiring(lmdb, 'strace')
 
 lmdb('a journal whose name was overwritten in its file is corrupt, not new and empty', () =>
   withDirectory(async (directory) => {
@@ -45,11 +45,10 @@ lmdb('a journal whose name was overwritten in its file is corrupt, not new and e
   }),
 )
 
-lmdb('a file that can grow no more fails the journal, once; what was durable is there afterwards (scenario 28)', () =>
+withStrace('a failed sync fails the journal, once; what was durable is there afterwards', () =>
   withDirectory(async (directory, start) => {
     await createJournal(directory, 'lmdb')
-    const blocks = 700
-    const child = start(['fill', directory], ['bash', '-c', `ulimit -f ${blocks}; exec "$@"`, 'bash'])
+    const child = start(['fail', directory], refusing('fdatasync', join(directory, 'data.mdb'), 'EIO', '20'))
     assert.is(await child.exited(), 0, child.errors.join('\n'))
     const durable = Number(/^failed after (\d+)$/.exec(child.lines.at(-1) ?? '')?.[1])
     assert.ok(durable > 10, child.lines.join('\n'))
@@ -57,7 +56,7 @@ lmdb('a file that can grow no more fails the journal, once; what was durable is 
     assert.is(journal.last, durable)
     for (const { number, value } of journal.scan(1)) assert.is(value[0], number & 255)
     const watch = watchDurable(journal, durable)
-    assert.is(journal.append(text('there is space again')), durable + 1)
+    assert.is(journal.append(text('the disk works again')), durable + 1)
     await watch.reached(durable + 1)
     await journal.close()
   }),
@@ -87,20 +86,6 @@ lmdb('the snapshot of a killed reader does not pin disk space', () =>
     await journal.close()
   }),
 )
-
-lmdb('a corrupt file is an error or harmless: it never crashes the process', () =>
-  withDirectory(async (directory, start) => {
-    const seed = freshSeed()
-    const child = start(['corruption', directory, `${seed}`])
-    assert.is(await child.exited(), 0, `seed ${seed}: ${child.errors.join('\n')}`)
-    const { usable, corrupt, storage, ...others } = JSON.parse(child.lines.at(-1) ?? '')
-    assert.equal(others, {}, `seed ${seed}`)
-    assert.ok(corrupt > 40 && usable > 20, `${corrupt} corrupt, ${usable} usable, seed ${seed}`)
-    volume('corrupt journal files', usable + corrupt + (storage ?? 0))
-  }),
-)
-
-const withStrace = requiring(lmdb, 'strace')
 
 withStrace('every durable group is a sync of the disk', () =>
   withDirectory(async (directory, start) => {

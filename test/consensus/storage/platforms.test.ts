@@ -1,6 +1,5 @@
 /** What differs between operating systems and file systems. test/platforms runs real ones. */
 import fs from 'node:fs'
-import { syncBuiltinESMExports } from 'node:module'
 import { constants } from 'node:os'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -13,23 +12,11 @@ import { descriptorLimit } from '../../../src/consensus/system/limits.ts'
 import { withFolder } from '../../support/cli.ts'
 import { requiring } from '../../support/requirements.ts'
 import { rejects } from '../../support/throws.ts'
+import { replacing } from './injection.ts'
 import { owner } from './processes.ts'
 
 const test = suite('storage on other platforms')
 const onLinux = requiring(test, 'Linux')
-
-/** Runs `body` while a property of a built-in object has another value. */
-async function replacing(object: object, name: string, value: unknown, body: () => unknown): Promise<void> {
-  const original = Object.getOwnPropertyDescriptor(object, name) as PropertyDescriptor
-  Object.defineProperty(object, name, { value, configurable: true })
-  syncBuiltinESMExports()
-  try {
-    await body()
-  } finally {
-    Object.defineProperty(object, name, original)
-    syncBuiltinESMExports()
-  }
-}
 
 test('the lock of this platform excludes a second holder until it is released', () =>
   withFolder(async (folder) => {

@@ -9,6 +9,7 @@ import { readSegments, type Segment } from '../../../src/consensus/storage/segme
 import { type Frame, HEADER_BYTES } from '../../../src/consensus/storage/segment-format.ts'
 import { requiring } from '../../support/requirements.ts'
 import { watchDurable } from './compliance.ts'
+import { refusing } from './injection.ts'
 import { type Child, testValue, withDirectory } from './processes.ts'
 
 /**
@@ -142,13 +143,6 @@ test('a start removes no file for a last write that the disk may lack', () =>
     for (const [name, bytes] of disk) if (existsSync(join(path, name))) writeFileSync(join(path, name), bytes)
     assert.is(await lastOf(path), LAST)
   }))
-
-/** Runs a process whose system calls of this name fail at the path, once or from then on. */
-function refusing(call: string, path: string, error: string, when: string): string[] {
-  const inject = ['-e', `trace=${call}`, '-e', `inject=${call}:error=${error}:when=${when}`]
-  // Strace counts the calls of each thread.
-  return ['env', 'UV_THREADPOOL_SIZE=1', 'strace', '-f', '-o', '/dev/null', '-P', path, ...inject]
-}
 
 withStrace('if the disk refuses the last write again, a start waits for space, or fails for any other error', () =>
   withDirectory(async (directory, start) => {

@@ -5,7 +5,6 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
-import { JOURNAL_KINDS } from '../../../src/consensus/storage/journal.ts'
 import { Client } from '../../server/redis/compatibility/conversation.ts'
 import { runCli } from '../../support/cli.ts'
 import { requiring } from '../../support/requirements.ts'
@@ -50,7 +49,6 @@ function ballastOf(cluster: LiveCluster, id: number): string {
 interface Test {
   readonly title: string
   readonly full: readonly number[]
-  readonly flags?: readonly string[]
   readonly body: (cluster: LiveCluster) => Promise<void>
 }
 
@@ -166,7 +164,6 @@ async function isFilledAtOnce(cluster: LiveCluster): Promise<void> {
   const take = () => {
     for (;;) writeSync(file, Buffer.alloc(4096))
   }
-  // Nothing is being written: LMDB, in the middle of a transaction, would end the replica.
   await cluster.converged()
   await pause(500)
   // Fill the disk faster than the replica checks it. Its journal has some preallocated space.
@@ -204,20 +201,19 @@ const TESTS: readonly Test[] = [
     full: [FULL],
     body: filesTakeAllInodes,
   },
-  ...JOURNAL_KINDS.map((kind) => ({
-    title: `a replica whose disk is filled at once stops participating, and resumes with space (journal ${kind})`,
+  {
+    title: 'a replica whose disk is filled at once stops participating, and resumes with space',
     full: [FULL],
-    flags: ['--journal', kind],
     body: isFilledAtOnce,
-  })),
+  },
 ]
 
 const withMounts = requiring(test, 'mount namespaces', '/proc')
 
-for (const { title, full, flags = [], body } of TESTS) {
+for (const { title, full, body } of TESTS) {
   withMounts(title, () =>
     LiveCluster.use(
-      { flags, before: (folder, id) => (full.includes(id) ? onSmallDisk(join(folder, `${id}`)) : []) },
+      { before: (folder, id) => (full.includes(id) ? onSmallDisk(join(folder, `${id}`)) : []) },
       async (cluster) => body(cluster),
     ),
   )

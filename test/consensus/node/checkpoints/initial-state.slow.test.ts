@@ -1,10 +1,12 @@
-import { existsSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
+import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { backUpSurvivor } from '../../../../src/consensus/node/checkpoints/survivor.ts'
 import { Replica } from '../../../../src/consensus/node/replica.ts'
+import { Random } from '../../../support/random.ts'
 import { rejects } from '../../../support/throws.ts'
 import { until } from '../../../support/until.ts'
+import { flipInValue } from '../../storage/injection.ts'
 import { account, proposeAll, Site } from './custom-machines.ts'
 
 const test = suite('a state machine that keeps its state in a file')
@@ -70,7 +72,7 @@ test('is restored from a checkpoint once there is one, and the initial state is 
 test('does not start without an intact initial state', () =>
   Site.run(async (site) => {
     await deposit(site)
-    truncateSync(site.path('0/initial-state/1/data.mdb'), 100)
+    flipInValue(site.path('0/initial-state/1/data.mdb'), new Random(1))
     await rejects(balanceAfterRestart(site), ['corrupt', /failed to read the initial state/])
     rmSync(site.path('0/initial-state'), { recursive: true })
     await rejects(balanceAfterRestart(site), ['corrupt', /failed to read the initial state.*does not exist/])

@@ -1,6 +1,6 @@
 /**
  * Starts a single-member replica on each given directory in turn, and reports the outcome: one directory per line on
- * stdin, one line per directory on stdout. A corrupt LMDB file may crash the process.
+ * stdin, one line per directory on stdout. A replica that fails to start leaves its files open.
  */
 import { createInterface } from 'node:readline'
 import { EpaxosError } from '../../../../src/core/base/errors.ts'

@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -10,6 +10,7 @@ import { programLine } from '../../../support/program.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { sideBySide } from '../../../support/side-by-side.ts'
 import { rounds, volume } from '../../../support/volumes.ts'
+import { flipBit, flipInValue } from '../../storage/injection.ts'
 import { fill, openMember } from '../on-disk.ts'
 
 const test = sideBySide('flipped bits in data files')
@@ -22,27 +23,18 @@ const CHILD = await programLine(fileURLToPath(new URL('flip-child.ts', import.me
 /** The error codes that a replica may report for a modified directory. */
 const FOUND = new Set(['corrupt', 'foreign_directory', 'storage'])
 
-/** Starts replicas on directories in a child process, which is replaced when a corrupt file crashes it. */
+/** Starts replicas on directories in a child process. */
 class Starter {
-  #child: ChildProcess | null = null
-  #lines: AsyncIterator<string> | null = null
+  readonly #child = spawn(process.execPath, CHILD, { stdio: ['pipe', 'pipe', 'inherit'] })
+  readonly #lines = createInterface({ input: this.#child.stdout })[Symbol.asyncIterator]()
 
-  /** Returns the outcome; "ended" if the process crashed. */
   async outcomeOf(directory: string): Promise<string> {
-    if (this.#child === null) {
-      this.#child = spawn(process.execPath, CHILD, { stdio: ['pipe', 'pipe', 'ignore'] })
-      this.#child.stdin?.on('error', () => {})
-      this.#lines = createInterface({ input: this.#child.stdout as NodeJS.ReadableStream })[Symbol.asyncIterator]()
-    }
-    this.#child.stdin?.write(`${directory}\n`)
-    const line = await (this.#lines as AsyncIterator<string>).next()
-    if (!line.done) return line.value
-    this.#child = null
-    return 'ended'
+    this.#child.stdin.write(`${directory}\n`)
+    return (await this.#lines.next()).value ?? 'the process ended'
   }
 
   close(): void {
-    this.#child?.kill()
+    this.#child.kill()
   }
 }
 
@@ -54,10 +46,11 @@ function dataFiles(directory: string): string[] {
 }
 
 function flip(path: string, random: Random): string {
+  // storage/datafile.slow.test.ts covers the rest of such a file.
+  if (path.endsWith('data.mdb')) return flipInValue(path, random)
   const bytes = readFileSync(path)
   const bit = random.below(bytes.length * 8)
-  bytes[bit >>> 3] = (bytes[bit >>> 3] as number) ^ (1 << (bit & 7))
-  writeFileSync(path, bytes)
+  writeFileSync(path, flipBit(bytes, bit))
   return `bit ${bit} of ${path}`
 }
 
@@ -81,13 +74,12 @@ for (const kind of JOURNAL_KINDS) {
       copied()
       const expected = await starter.outcomeOf(copy)
       assert.match(expected, /^[0-9a-f-]+ [0-9a-f-]+$/)
-      const counts = { found: 0, harmless: 0, ended: 0 }
+      const counts = { found: 0, harmless: 0 }
       for (let i = 0; i < FLIPS; i++) {
         copied()
         const where = flip(random.pick(dataFiles(copy)), random)
         const outcome = await starter.outcomeOf(copy)
         if (FOUND.has(outcome)) counts.found++
-        else if (outcome === 'ended') counts.ended++
         else {
           assert.is(outcome, expected, `seed ${seed}: ${where}`)
           counts.harmless++
@@ -96,7 +88,6 @@ for (const kind of JOURNAL_KINDS) {
       assert.ok(counts.found > FLIPS / 20, `${JSON.stringify(counts)}, seed ${seed}`)
       volume('flipped bits found', counts.found)
       volume('flipped bits without effect', counts.harmless)
-      volume('flipped bits that LMDB ended the process for', counts.ended)
     } finally {
       starter.close()
       rmSync(folder, { recursive: true })
