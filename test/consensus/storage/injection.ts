@@ -1,4 +1,4 @@
-/** Faults for the storage tests. None of them damages a structure that LMDB itself reads. */
+/** Faults for the storage tests. None of them corrupts a structure that LMDB itself reads. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { syncBuiltinESMExports } from 'node:module'
 import { DataReader } from '../../../src/consensus/storage/inspected.ts'
