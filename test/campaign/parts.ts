@@ -107,6 +107,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/backlogs/', '--timeout', '3600'])],
   },
   {
+    name: 'disks',
+    summary: 'full clusters on ext4 and XFS volumes of 512 MiB, with both journals; it needs root',
+    steps: [tests(['--tiers', 'campaign', 'test/live/volumes/', '--timeout', '3600'])],
+  },
+  {
     name: 'failover',
     summary: 'the recipes of docs/failover.md, with real clients and workers under eight events, beside Redis',
     steps: [{ program: 'test/failover/main.ts', args: [] }],

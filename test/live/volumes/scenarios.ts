@@ -195,7 +195,7 @@ export async function shrinks(cluster: SmallCluster): Promise<void> {
   assert.is(await cluster.write(cluster.keys, 'a'), '')
 }
 
-/** An explicit limit lets the data outgrow the volumes. Enlarging them is enough, without a restart. */
+/** An explicit limit lets the data outgrow the volumes. Enlarging them is enough, with or without a restart. */
 export async function isRescued(cluster: SmallCluster): Promise<void> {
   const { live, volumes, setting } = cluster
   await cluster.setLimit(setting.volumeBytes)
@@ -204,6 +204,9 @@ export async function isRescued(cluster: SmallCluster): Promise<void> {
     while ((await cluster.attempt(cluster.keys, 'a')) === '') cluster.keys++
     return isStuck()
   })
+  await live.stop(2)
+  live.start(2)
+  await until('it starts on a full volume', async () => /disk (space|is nearly full)/.test(live.process(2).stderr))
   for (const volume of volumes) volume.enlarge(8 * setting.volumeBytes)
   await cluster.writeAll('b')
   await cluster.assertHolds('b')

@@ -4,22 +4,7 @@ import { statfsSync } from 'node:fs'
 
 export const MIB = 2 ** 20
 
-/** The shell commands that mount a file system of `$1` bytes at `$0`, and that enlarge it while it is mounted. */
-const FILE_SYSTEMS = {
-  tmpfs: { mount: 'mount -t tmpfs -o size=$1 none "$0"', enlarge: 'mount -o remount,size=$1 "$0"' },
-  ext4: onLoopDevice('mkfs.ext4', 'resize2fs'),
-  xfs: onLoopDevice('mkfs.xfs', 'xfs_growfs'),
-}
-
-export type FileSystem = keyof typeof FILE_SYSTEMS
-
-function onLoopDevice(make: string, grow: string) {
-  const resize = 'truncate -s $1 "$0.img"'
-  return {
-    mount: `${resize} && ${make} -q "$0.img" && mount -o loop "$0.img" "$0" && rm -rf "$0/lost+found"`,
-    enlarge: `${resize} && device=$(findmnt -no SOURCE "$0") && losetup -c $device && ${grow} $device`,
-  }
-}
+export type FileSystem = 'tmpfs' | 'ext4' | 'xfs'
 
 /** A file system in a mount namespace of its own. It outlives a replica, and never the test. */
 export class Volume {
@@ -32,7 +17,11 @@ export class Volume {
     const holder = spawn('unshare', [...user, '--mount', 'sh', '-c', 'echo && exec cat'])
     await once(holder.stdout, 'data')
     const volume = new Volume(fileSystem, path, holder)
-    volume.#run(`mkdir "$0" && ${FILE_SYSTEMS[fileSystem].mount}`, bytes)
+    const mount =
+      fileSystem === 'tmpfs'
+        ? 'mount -t tmpfs -o size=$1 none "$0"'
+        : `truncate -s $1 "$0.img" && mkfs.${fileSystem} -q "$0.img" && mount -o loop "$0.img" "$0"`
+    volume.#run(`mkdir "$0" && ${mount} && rm -rf "$0/lost+found"`, bytes)
     return volume
   }
 
@@ -53,14 +42,16 @@ export class Volume {
     return bavail * bsize
   }
 
+  /** Enlarges a volume with XFS while it is mounted. */
   enlarge(bytes: number): void {
-    this.#run(FILE_SYSTEMS[this.#fileSystem].enlarge, bytes)
+    this.#run('truncate -s $1 "$0.img" && losetup -c $(findmnt -no SOURCE "$0") && xfs_growfs "$0"', bytes)
   }
 
   unmount(): void {
     this.#holder.kill()
   }
 
+  /** Runs a shell script with the path as `$0`, and `bytes` as `$1`. */
   #run(script: string, bytes: number): void {
     const [program, ...args] = this.prefix
     execFileSync(program, [...args, 'sh', '-c', script, this.#path, `${bytes}`], { stdio: 'pipe' })

@@ -25,8 +25,8 @@ const CASES: readonly (readonly [string, typeof staysOperable, Partial<Setting>?
   ],
   ['stalled backups cause no dead end', survivesStalledBackups],
   ['data above the default limit load, and can be deleted', shrinks],
-  ['full volumes are rescued by enlarging them', isRescued],
-  ['the default limit grows with the smallest volume', grows],
+  ['full volumes are rescued by enlarging them', isRescued, { fileSystem: 'xfs' }],
+  ['the default limit grows with the smallest volume', grows, { fileSystem: 'xfs' }],
 ]
 
 const withDevices = requiring(test, 'loop devices', 'nsenter', 'mkfs.ext4', 'mkfs.xfs')

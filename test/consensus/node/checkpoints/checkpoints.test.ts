@@ -68,7 +68,7 @@ class Subject {
       transport: new MemoryTransport(network, { identity }),
       clock: realClock,
       random: Math.random,
-      logger: { ...SILENT, info: log, error: log },
+      logger: { ...SILENT, info: log, warn: log, error: log },
       requestTimeoutMs: 5000,
       failed: () => {},
     })
@@ -222,14 +222,44 @@ test('a machine that refuses an intact checkpoint stops the replica, even if the
   assert.is(error.message, 'an image of another version')
 })
 
-test('no checkpoint starts while there is no space for it', async () => {
+test('no checkpoint starts while there is no space for it, which is reported once', async () => {
   let free = LIMITS.minBytes
   const subject = new Subject({ nearlyFullBytes: 2000, fullBytes: 1000, free: async () => free })
   await subject.start()
   for (let i = 0; i < 100; i++) await subject.submit(putCommand(`key ${i}`, 'x'.repeat(100)))
+  await until(() => subject.member.metrics.checkpointFailures > 0, 'the report')
+  assert.is(await codeOf(subject.member.member.copies.checkpoint()), 'disk_full')
+  assert.is(subject.logged.filter((line) => line.startsWith('not enough disk space for a checkpoint')).length, 1)
   assert.is(subject.member.metrics.checkpoints, 0)
   free = 1_000_000
   await subject.take(1)
+  await subject.member.close()
+})
+
+test('writes are refused while the journal exceeds a quarter of the disk, until it is trimmed', async () => {
+  let free = 100
+  const subject = new Subject({ totalBytes: 400_000, nearlyFullBytes: 2, fullBytes: 1, free: async () => free })
+  await subject.start()
+  const put = () => subject.outcome(putCommand('k', 'x'.repeat(1000)))
+  while (subject.member.metrics.journalBytes <= 100_000) assert.is(await put(), 'done')
+  await until(async () => (await put()) === 'refused', 'a refusal')
+  free = 300_000
+  await until(async () => (await put()) === 'done', 'a write after the checkpoint')
+  await subject.member.close()
+})
+
+test('a checkpoint that did not fit is taken once enough data is deleted', async () => {
+  let free = 1_000_000
+  const subject = new Subject({ nearlyFullBytes: 2, fullBytes: 1, free: async () => free })
+  await subject.start()
+  const take = () => codeOf(subject.member.member.copies.checkpoint().then((reader) => reader.close()))
+  await subject.submit(putCommand('k', 'x'.repeat(20_000)))
+  assert.is(await take(), 'done')
+  free = 10_000
+  await subject.restart()
+  assert.is(await take(), 'disk_full')
+  await subject.submit(putCommand('k', ''))
+  assert.is(await take(), 'done')
   await subject.member.close()
 })
 
