@@ -168,7 +168,7 @@ export const METRICS = {
     'Moving average of the time until a journal append is durable.',
   ),
   checkpoints: counter('epaxos_checkpoints_total', 'Checkpoints written.'),
-  checkpointFailures: counter('epaxos_checkpoint_failures_total', 'Failed checkpoint writes.'),
+  checkpointFailures: counter('epaxos_checkpoint_failures_total', 'Checkpoints that failed or did not fit.'),
   checkpointBytes: gauge('epaxos_checkpoint_bytes', 'Size of the latest checkpoint.'),
   checkpointsInstalled: counter('epaxos_checkpoints_installed_total', 'Checkpoints received from peers and installed.'),
   checkpointSentBytes: counter('epaxos_checkpoint_sent_bytes_total', 'Checkpoint bytes sent to peers.'),

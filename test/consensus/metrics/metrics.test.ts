@@ -87,8 +87,8 @@ gauge epaxos_journal_write_seconds
 gauge epaxos_lagging
 gauge epaxos_memory_full
 gauge epaxos_memory_limit_bytes
-gauge epaxos_memory_own_limit_bytes
 gauge epaxos_memory_limited_by_disk
+gauge epaxos_memory_own_limit_bytes
 gauge epaxos_memory_used_bytes
 gauge epaxos_oldest_uncommitted_seconds
 gauge epaxos_peer_memory_bytes
