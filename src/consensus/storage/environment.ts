@@ -1,4 +1,4 @@
-import { closeSync, existsSync, openSync, rmSync, statfsSync, writeFileSync } from 'node:fs'
+import { closeSync, existsSync, openSync, rmSync, statfsSync, statSync, truncateSync, writeFileSync } from 'node:fs'
 import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -21,6 +21,10 @@ const DESCRIPTORS = 4
 
 /** What a transaction may write in addition to its values: the affected tree pages and free-list pages. */
 const TREE_BYTES = 2 ** 20
+
+/** The type that `statfs` reports for XFS, and the step by which a data file is extended there. */
+const XFS = 0x5846_5342
+const HOLE_BYTES = 4 << 20
 
 /** How long to wait for LMDB's reason for a failed commit: it comes after the rejection. */
 const REASON_TIMEOUT_MS = 1000
@@ -122,18 +126,29 @@ export function checkAddressSpace(what: string, freeBytes: number): void {
 }
 
 /**
- * Throws ENOSPC if a transaction with `bytes` of values might not fit. A failed transaction can corrupt the memory of
- * the process, so none is started without enough space.
+ * Precedes a transaction with `bytes` of values, and throws ENOSPC if it might not fit. A failed transaction can
+ * corrupt the memory of the process, so none is started without enough space.
  */
-export function assertFreeSpace(path: string, bytes: number): void {
+export function prepareSpace(path: string, bytes: number): void {
   let free = Number.POSITIVE_INFINITY
   try {
-    free = sizesOf(statfsSync(path)).free
+    const stats = statfsSync(path)
+    free = sizesOf(stats).free
+    if (stats.type === XFS) keepLonger(join(path, 'data.mdb'), 2 * bytes + TREE_BYTES)
   } catch {
     // The disk space monitor reports problems with the directory.
   }
   if (free >= 2 * bytes + TREE_BYTES) return
   throw Object.assign(new Error('not enough space left on the device'), { code: 'ENOSPC' })
+}
+
+/**
+ * XFS preallocates up to the size of a file again when a write extends it, which would take the space of a checkpoint.
+ * So the file ends with a hole, into which the next `bytes` are written.
+ */
+function keepLonger(file: string, bytes: number): void {
+  const { size, blocks } = statSync(file)
+  if (size < 512 * blocks + bytes) truncateSync(file, 512 * blocks + bytes + HOLE_BYTES)
 }
 
 /** lmdb rejects a commit with a general error. It carries a promise whose rejection has the reason. */

@@ -9,12 +9,12 @@ import { FileCheckpoints } from './checkpoint-store.ts'
 import type { CheckpointOrigin, CheckpointStore } from './checkpoints.ts'
 import { checkDataFile, recoverDataFile } from './datafile.ts'
 import {
-  assertFreeSpace,
   checkAddressSpace,
   committed,
   loadLmdb,
   openEnvironment,
   owned,
+  prepareSpace,
   reasonOf,
   storageError,
 } from './environment.ts'
@@ -145,7 +145,7 @@ class Environment implements RecordFile {
 
   async write(records: readonly NumberedRecord[]): Promise<void> {
     try {
-      assertFreeSpace(
+      prepareSpace(
         this.#path,
         records.reduce((sum, { record }) => sum + record.length, 0),
       )

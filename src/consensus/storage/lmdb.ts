@@ -5,12 +5,12 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { freeAddressSpace } from '../system/limits.ts'
 import { recoverDataFile, replaceRefusedMeta } from './datafile.ts'
 import {
-  assertFreeSpace,
   checkAddressSpace,
   committed,
   loadLmdb,
   openEnvironment,
   owned,
+  prepareSpace,
   readable,
   reasonOf,
   storageError,
@@ -47,7 +47,7 @@ interface Stats {
  * Each entry stores the total bytes of all values before it in LMDB's version field, so {@link bytes} is known at the
  * start without reading the journal.
  *
- * A transaction waits until there is space for it ({@link assertFreeSpace}). Any failure is fatal to the journal, even
+ * A transaction waits until there is space for it ({@link prepareSpace}). Any failure is fatal to the journal, even
  * if another process took the space first or a quota is exceeded. LMDB itself does not prevent two processes from
  * writing.
  */
@@ -159,7 +159,7 @@ export class LmdbJournal extends DiskJournal {
 
   async #commit({ values, first, offset, trim, cut }: JournalGroup): Promise<void> {
     const checkSpace = () =>
-      assertFreeSpace(
+      prepareSpace(
         this.#path,
         values.reduce((sum, { length }) => sum + length, 0),
       )
