@@ -64,7 +64,7 @@ export const commonFlags = {
   ),
   backlogLimitBytes: integer(
     'N',
-    'maximum log retained for members that are down; beyond it, they catch up from a checkpoint; 0: no limit',
+    'maximum log retained for members that are down; beyond it, they catch up from a checkpoint; 0: never',
     [0],
     BACKLOG_LIMIT_BYTES,
   ),

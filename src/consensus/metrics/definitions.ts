@@ -168,6 +168,7 @@ export const METRICS = {
     'Moving average of the time until a journal append is durable.',
   ),
   checkpoints: counter('epaxos_checkpoints_total', 'Checkpoints written.'),
+  journalFull: gauge('epaxos_journal_full', '1 while the journal fills its share of the disk, so that writes wait.'),
   checkpointFailures: counter('epaxos_checkpoint_failures_total', 'Checkpoints that failed or did not fit.'),
   checkpointBytes: gauge('epaxos_checkpoint_bytes', 'Size of the latest checkpoint.'),
   checkpointsInstalled: counter('epaxos_checkpoints_installed_total', 'Checkpoints received from peers and installed.'),

@@ -106,7 +106,8 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   readonly sessionTtlMs?: number
   /**
    * The maximum backlog, in bytes, that is retained for members that are down. Above it, the cluster rolls over to a
-   * new epoch with the same members and drops the backlog. Default 1,073,741,824 (1 GiB); 0 for no limit.
+   * new epoch with the same members and drops the backlog. Default 1,073,741,824 (1 GiB). With 0, it never does,
+   * and refuses writes once the backlog fills a quarter of a member's volume.
    */
   readonly backlogLimitBytes?: number
   /**

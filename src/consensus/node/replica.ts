@@ -18,7 +18,7 @@ import type { Security } from './base/security.ts'
 import { ClientUrls } from './client-urls.ts'
 import { LAGGING } from './clients/reads/readiness.ts'
 import { MEMORY_FULL } from './clients/writes/groups/memory-limit.ts'
-import { NEARLY_FULL } from './clients/writes/groups/write-limits.ts'
+import { JOURNAL_FULL, NEARLY_FULL } from './clients/writes/groups/write-limits.ts'
 import type { Disk } from './disk.ts'
 import { checkedChange } from './epochs/changes.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'
@@ -342,7 +342,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     }
   }
 
-  #warningsOf({ nearlyFull, full, memoryFull, lagging }: Metrics): string[] {
+  #warningsOf({ nearlyFull, full, journalFull, memoryFull, lagging }: Metrics): string[] {
     const isReadOnly = this.#runner.members?.isReadOnly === true
     const refusesWrites = nearlyFull === 1 && full === 0
     const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
@@ -352,6 +352,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     if (changeWarning !== null) warnings.push(changeWarning)
     if (lagging === 1) warnings.push(LAGGING)
     if (memoryLimit.warning !== null) warnings.push(memoryLimit.warning)
+    if (journalFull === 1) warnings.push(JOURNAL_FULL)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
   }

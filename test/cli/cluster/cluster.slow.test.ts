@@ -1,8 +1,10 @@
 import { createServer } from 'node:net'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
+import { sizes } from '../../../src/consensus/storage/space.ts'
 import { availableMemory, defaultMemoryLimit } from '../../../src/consensus/system/memory.ts'
 import { Cli, type CliResult, killAllCli, runCli, withFolder } from '../../support/cli.ts'
 import { isFree, reservePortRange } from '../../support/ports.ts'
@@ -105,12 +107,16 @@ async function checkStatus(url: string): Promise<void> {
       [true, true, true],
     )
     assert.is(report.durability, 'fsync')
-    assert.is(report.memory?.limitBytes, defaultMemoryLimit(Math.floor(availableMemory() / 3), 128 << 20))
+    const fitsMemory = defaultMemoryLimit(Math.floor(availableMemory() / 3), 128 << 20)
+    assert.is(report.memory?.limitBytes, Math.min(fitsMemory, (await sizes(tmpdir())).total / 8))
     assert.is(report.ready, true)
   }
   const table = await epaxos(url, 'status')
   assert.is(table.code, 0)
-  const [titles = '', ...rows] = table.stdout.trimEnd().split('\n')
+  const [titles = '', ...rows] = table.stdout
+    .replace(/.*its disk sets.*\n/g, '')
+    .trimEnd()
+    .split('\n')
   assert.is(rows.length, 3)
   assert.match(titles, /lag +uncommitted +state$/)
   for (const row of rows) assert.match(row, /\d +\d+ ms +[\da-f]{8}$/)

@@ -83,6 +83,7 @@ gauge epaxos_inflight_instances
 gauge epaxos_info cluster durability engine format id server version
 gauge epaxos_journal_bytes
 gauge epaxos_journal_file_bytes
+gauge epaxos_journal_full
 gauge epaxos_journal_write_seconds
 gauge epaxos_lagging
 gauge epaxos_memory_full

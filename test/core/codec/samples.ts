@@ -125,7 +125,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
         sums: vector(random, replicas),
         rowFloor: uint53(random),
         wallMs: 0,
-        refuses: random.below(3),
+        refuses: random.below(4),
         memoryLimit: random.below(3),
         forwardingCost: random.below(1000),
         fullForwardingMs: random.pick([0, 30_000]),

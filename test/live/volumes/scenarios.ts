@@ -11,7 +11,10 @@ import { type FileSystem, MIB, Volume } from './volume.ts'
 export interface Setting {
   readonly fileSystem: FileSystem
   readonly volumeBytes: number
+  /** The members whose volumes are 16 times as large. */
+  readonly large?: readonly number[]
   readonly journal: JournalKind
+  readonly flags?: readonly string[]
   readonly valueBytes: number
   readonly writers: number
 }
@@ -126,17 +129,22 @@ class SmallCluster {
 }
 
 export async function onVolumes(setting: Setting, scenario: (cluster: SmallCluster) => Promise<void>): Promise<void> {
-  const { fileSystem, volumeBytes, journal } = setting
+  const { fileSystem, volumeBytes, large = [], journal, flags = [] } = setting
   const volumes: Volume[] = []
   const prepare = async (folder: string) => {
-    for (const id of [0, 1, 2]) volumes.push(await Volume.mount(fileSystem, join(folder, `${id}`), volumeBytes))
+    for (const id of [0, 1, 2]) {
+      const bytes = large.includes(id) ? 16 * volumeBytes : volumeBytes
+      volumes.push(await Volume.mount(fileSystem, join(folder, `${id}`), bytes))
+    }
   }
   const before = (_: string, id: number) => (volumes[id] as Volume).prefix
   try {
-    await LiveCluster.use({ prepare, before, flags: ['--journal', journal] }, async (live) => {
+    await LiveCluster.use({ prepare, before, flags: ['--journal', journal, ...flags] }, async (live) => {
       const cluster = new SmallCluster(live, volumes, setting)
+      await cluster.untilLimit((bytes) => bytes <= volumeBytes / 8)
       await scenario(cluster)
       assert.equal(live.crashes, [])
+      if (cluster.keys === 0) return
       console.log(`least free space: ${Math.round(cluster.minFreeBytes / MIB)} MiB; refusals:`, cluster.refusals)
     })
   } finally {
@@ -148,19 +156,34 @@ export async function onVolumes(setting: Setting, scenario: (cluster: SmallClust
 export async function staysOperable(cluster: SmallCluster): Promise<void> {
   const { live, setting } = cluster
   await cluster.fill()
-  assert.ok(cluster.keys * setting.valueBytes >= setting.volumeBytes / 10, `only ${cluster.keys} keys fit`)
-  assert.match((await runCli(['status', '--url', live.url(0)])).stdout, /^1 +its disk sets the memory limit/m)
+  const { usedBytes = 0 } = (await live.status(0)).memory ?? {}
+  assert.ok(usedBytes >= setting.volumeBytes / 10, `only ${usedBytes} bytes fit`)
+  assert.match((await runCli(['status', '--url', live.url(0)])).stdout, /^2 +its disk sets the memory limit/m)
   for (const letter of 'bc') await cluster.writeAll(letter)
   await Promise.all([cluster.backup('full'), cluster.writeAll('d')])
   await live.stop(2)
   for (const letter of 'efg') await cluster.writeAll(letter)
-  assert.ok((await live.status(0)).epoch > 0, 'the backlog was discarded, so the member needs a checkpoint')
+  if (setting.large === undefined) assert.ok((await live.status(0)).epoch > 0, 'the member needs a checkpoint')
   live.start(2)
   for (const letter of 'hi') await cluster.writeAll(letter)
   await cluster.assertHolds('i')
   await cluster.writeAll(null, cluster.keys >> 1)
   await cluster.backup('half')
   await cluster.assertHolds('i')
+}
+
+/** A backlog that cannot be discarded fills the journal of member 1, through the writes of a member with more space. */
+export async function holdsBackPeers(cluster: SmallCluster): Promise<void> {
+  const { live } = cluster
+  await live.stop(2)
+  cluster.keys = 1
+  let code = ''
+  while (code === '') code = await pause(5).then(() => cluster.attempt(0, 'a'))
+  assert.is(code, 'busy')
+  assert.match((await live.status(1)).warnings.join(), /journal fills its share/)
+  live.start(2)
+  await cluster.writeAll('b')
+  await cluster.assertHolds('b')
 }
 
 /** Two downloads of backups stall, so that their checkpoints stay on the disk of a member. */

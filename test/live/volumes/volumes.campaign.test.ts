@@ -23,6 +23,7 @@ const CASES: readonly (readonly [string, typeof staysOperable, Partial<Setting>?
     staysOperable,
     { fileSystem: 'xfs', valueBytes: 1_000_000 },
   ],
+  ['a small member catches up with larger ones', staysOperable, { large: [0, 1] }],
   ['stalled backups cause no dead end', survivesStalledBackups],
   ['data above the default limit load, and can be deleted', shrinks],
   ['full volumes are rescued by enlarging them', isRescued, { fileSystem: 'xfs' }],

@@ -1,6 +1,8 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Engine } from '../../../core/engine/engine.ts'
 import type { Membership } from '../../../core/protocol/membership.ts'
+import { Refuses } from '../../../core/protocol/messages.ts'
+import type { Peer } from '../../../core/protocol/peers.ts'
 import type { CoreSnapshot } from '../../../core/protocol/snapshot.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
@@ -190,8 +192,9 @@ export class Checkpointer implements TurnPart {
     if (ms > this.#blockedMs) this.#blockedMs = ms
   }
 
-  get metrics(): Pick<Metrics, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes'> {
-    return { checkpoints: this.#taken, checkpointFailures: this.#failures, checkpointBytes: this.#lastBytes }
+  get metrics(): Pick<Metrics, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes' | 'journalFull'> {
+    const counts = { checkpoints: this.#taken, checkpointFailures: this.#failures }
+    return { ...counts, checkpointBytes: this.#lastBytes, journalFull: Number(this.isJournalFull) }
   }
 
   /**
@@ -257,6 +260,10 @@ export class Checkpointer implements TurnPart {
     return this.#options.journal.bytesFrom(this.#owedFrom)
   }
 
+  get isJournalFull(): boolean {
+    return this.#options.journal.bytes > this.#maxJournalBytes
+  }
+
   /** Whether the backlog takes so much of the journal's share of the disk that it should be discarded. */
   get needsRollover(): boolean {
     return this.owedBytes > this.#maxJournalBytes / 2
@@ -303,8 +310,8 @@ export class Checkpointer implements TurnPart {
 
   poll(nowMs: number): void {
     if (nowMs >= this.#trimMs) this.#trim(nowMs)
-    const { journal, writeLimits } = this.#options
-    writeLimits.isJournalFull = journal.bytes > this.#maxJournalBytes
+    const { core, writeLimits } = this.#options
+    writeLimits.isJournalFull = this.isJournalFull || core.peers.others.some(holdsWrites)
     if (writeLimits.isJournalFull) this.hasten()
     if (this.hasWork || !this.#mayBegin || !this.#isGrown(nowMs)) return
     this.hasWork = true
@@ -574,6 +581,10 @@ export class Checkpointer implements TurnPart {
     const isSlow = this.#executionMs - this.#unowedExecutionMs > limits.longFactor * this.#dueExecutionMs
     core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0)
   }
+}
+
+function holdsWrites({ alive, refuses }: Pick<Peer, 'alive' | 'refuses'>): boolean {
+  return alive && refuses === Refuses.clusterWrites
 }
 
 function drawShare({ limits: { jitter }, random }: CheckpointerOptions): number {

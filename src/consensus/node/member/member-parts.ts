@@ -145,7 +145,10 @@ export abstract class MemberParts implements LongCommandListener {
       stateHash: () => (machine.isReleased ? 0 : this.executor.quickHash()),
       refuses: () => {
         if (this.notReady !== null) return Refuses.everything
-        return this.limits.onlyReads || options.drain?.hasBegun ? Refuses.writes : Refuses.nothing
+        // A journal that is full for another reason than the backlog must not stop the whole cluster.
+        if (this.checkpointer?.isJournalFull && this.checkpointer.needsRollover) return Refuses.clusterWrites
+        const { onlyReads, isJournalFull } = this.limits
+        return onlyReads || isJournalFull || options.drain?.hasBegun ? Refuses.writes : Refuses.nothing
       },
       // Without `stateHash` this only warns: equal states can have different snapshots if their order differs.
       differs: machine.checksums === undefined ? warnOnce(logger) : undefined,

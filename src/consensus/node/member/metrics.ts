@@ -101,7 +101,7 @@ export function metricsOf(
     journalFileBytes: journal?.fileBytes ?? 0,
     journalValues: journal?.last ?? 0,
     journalWriteMs: tenths(core.writeMs),
-    ...(checkpointer?.metrics ?? { checkpoints: 0, checkpointFailures: 0, checkpointBytes: 0 }),
+    ...(checkpointer?.metrics ?? { checkpoints: 0, checkpointFailures: 0, journalFull: 0, checkpointBytes: 0 }),
     ...(catchUp?.metrics ?? NO_CATCH_UP),
     ...memoryLimit.metrics,
     ...(space?.metrics ?? { freeBytes: null, nearlyFull: 0, full: 0 }),

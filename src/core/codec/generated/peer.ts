@@ -496,7 +496,7 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     rowFloor: from.uint53(8, 'row_floor'),
     wallMs: from.ms(9, 'wall_us'),
     sums: from.uint53s(10, 'sums'),
-    refuses: from.within(from.byte(11, 'refuses'), 0, 2, 'refuses'),
+    refuses: from.within(from.byte(11, 'refuses'), 0, 3, 'refuses'),
     memoryLimit: from.uint53(12, 'memory_limit'),
     forwardingCost: from.uint53(13, 'forwarding_cost'),
     transfers: from.list(14, limits.MAX_TRANSFERS, 'transfers', 12, (at) => ({

@@ -8,7 +8,7 @@ import type { TurnPart } from '../../../base/turn-part.ts'
 /** The message for a nearly full disk, in the log, in the status, and for refused writes. */
 export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 
-const JOURNAL_FULL = 'the journal fills its share of the disk until a checkpoint or a catch-up ends; retry shortly'
+export const JOURNAL_FULL = 'a journal fills its share of the disk: writes wait for a checkpoint or a catch-up'
 
 /**
  * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
@@ -18,7 +18,7 @@ const JOURNAL_FULL = 'the journal fills its share of the disk until a checkpoint
 export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
   onlyReads = false
-  /** While the journal exceeds its share of the disk, writes must wait until it is trimmed. */
+  /** While this replica's journal, or the backlog in a peer's, exceeds its share of the disk, writes must wait. */
   isJournalFull = false
   /**
    * While the backlog is far above its limit, or above its memory, groups larger than this many bytes are accepted only
