@@ -53,6 +53,7 @@ const messages: Readonly<Record<string, AnyMessage>> = {
     fullForwardingMs: 0,
     peerBytes: 0,
     sessionBytes: 0,
+    journalMib: 0,
     transfers: [],
     memoryLimit: 0,
   },

@@ -15,8 +15,8 @@ const test = suite('shares of memory')
 const encoder = new TextEncoder()
 
 const PEER_BYTES = 400_000
-const NONE: Shares = { peerBytes: 0, sessionBytes: 0 }
-const SMALL: Shares = { peerBytes: PEER_BYTES, sessionBytes: 0 }
+const NONE: Shares = { peerBytes: 0, sessionBytes: 0, journalMib: 0 }
+const SMALL: Shares = { peerBytes: PEER_BYTES, sessionBytes: 0, journalMib: 0 }
 
 /** Only replica 2 has little memory. */
 const SHARES = [NONE, NONE, SMALL]

@@ -291,6 +291,7 @@ export class Replica {
       fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      journalMib: 0,
       transfers: [],
     }
     for (let to = 0; to < this.#replicas; to++) if (to !== this.id) this.#outputs.push({ to, message })
@@ -330,6 +331,7 @@ export class Replica {
       fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      journalMib: 0,
       transfers: [],
     }
     for (const [peer, said] of heard.entries()) {

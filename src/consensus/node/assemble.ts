@@ -160,7 +160,13 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     memoryLimitBytes: options.memoryLimitBytes,
     defaultMemoryLimitBytes: options.defaultMemoryLimitBytes,
     clientBudgetBytes: CLIENT_SHARE * budgetBytes,
-    ownShares: { peerBytes: (1 - CLIENT_SHARE) * budgetBytes, sessionBytes: Math.min(sessionBytes, diskSessionBytes) },
+    ownShares: {
+      peerBytes: (1 - CLIENT_SHARE) * budgetBytes,
+      sessionBytes: Math.min(sessionBytes, diskSessionBytes),
+      get journalMib() {
+        return Math.min(Math.ceil((DISK_SHARES.journal * (disk?.space.totalBytes ?? 0)) / 2 ** 20), 2 ** 30)
+      },
+    },
     upgradeAfterMs,
     forwarding: options.forwarding,
     ...hooks,

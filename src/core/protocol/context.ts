@@ -51,7 +51,7 @@ export interface CoreOptions {
   readonly refuses?: () => number
   /** The memory limits of the members, in bytes. The core only carries them in heartbeats. */
   readonly memoryLimits?: { own(): number; onPeerLimit(row: number, bytes: number): void }
-  /** The shares of the members' memory. The core only carries them in heartbeats. */
+  /** The shares of the members' memory and disks. The core only carries them in heartbeats. */
   readonly shares?: { readonly own: Shares; onPeerShares(row: number, shares: Shares): void }
   /** Returns the memory for batches that have not executed, in bytes. It needs a journal. Default: no limit. */
   readonly openBatchBytes?: () => number

@@ -57,6 +57,7 @@ export function sendHeartbeats(context: Context): void {
       transfers: context.options.transfers?.(peer.id) ?? [],
       peerBytes: context.options.shares?.own.peerBytes ?? 0,
       sessionBytes: context.options.shares?.own.sessionBytes ?? 0,
+      journalMib: context.options.shares?.own.journalMib ?? 0,
     })
   }
 }

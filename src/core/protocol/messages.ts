@@ -194,18 +194,17 @@ export interface Truncated extends About {
   readonly executed: Vector
 }
 
-/**
- * Which client requests a replica refuses. With `clusterWrites`, it asks its peers to refuse writes too, because it
- * would have to retain them. The core only carries this value.
- */
-export const Refuses = { nothing: 0, writes: 1, everything: 2, clusterWrites: 3 } as const
+/** Which client requests a replica refuses. The core only carries this value. */
+export const Refuses = { nothing: 0, writes: 1, everything: 2 } as const
 
-/** The parts of a replica's memory whose use depends on the other members, in bytes below 2^32; 0 for no limit. */
+/** The parts of a replica's memory and disk whose use depends on the other members, below 2^32; 0 for no limit. */
 export interface Shares {
   /** For everything that is held for peers or from them. */
   readonly peerBytes: number
   /** For the session registry. */
   readonly sessionBytes: number
+  /** For the journal, on its disk. */
+  readonly journalMib: number
 }
 
 /**

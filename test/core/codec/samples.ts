@@ -125,13 +125,14 @@ export function message(random: Random, type: MessageType, replicas: number): An
         sums: vector(random, replicas),
         rowFloor: uint53(random),
         wallMs: 0,
-        refuses: random.below(4),
+        refuses: random.below(3),
         memoryLimit: random.below(3),
         forwardingCost: random.below(1000),
         fullForwardingMs: random.pick([0, 30_000]),
         transfers: Array.from({ length: random.below(3) }, () => ({ row: random.below(replicas), slot: id.slot })),
         peerBytes: random.below(2 ** 30),
         sessionBytes: random.below(2 ** 30),
+        journalMib: random.below(3),
       }
       return { type, epoch: id.epoch, sentMs: ms(), echoMs: ms(), committed, executed, floor, ...numbers }
     }

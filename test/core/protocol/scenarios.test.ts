@@ -289,6 +289,7 @@ each('25: slots around 2³²', (maker) => {
       fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      journalMib: 0,
       transfers: [],
     }
     const heartbeat = { type: MessageType.heartbeat, epoch: 0, sentMs: 1, echoMs: 0, ...said }

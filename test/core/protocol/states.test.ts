@@ -46,6 +46,7 @@ function coreOf(
     fullForwardingMs: 0,
     peerBytes: 0,
     sessionBytes: 0,
+    journalMib: 0,
     transfers: [],
   }
   return {
@@ -167,6 +168,7 @@ function lagBehind(changeAtPeer: number, heartbeats = 30): Core {
       fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      journalMib: 0,
       transfers: [],
     })
     if (slot <= 3) continue

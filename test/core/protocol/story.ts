@@ -111,6 +111,7 @@ export class Story {
       fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      journalMib: 0,
       transfers: [],
     })
   }

@@ -86,7 +86,7 @@ export function withBusySites(
     processOf: (time) => new EventLoop(time),
     runner: {
       commandLimits: { ...COMMAND_LIMITS, maxReplyBytes: COMMAND_LIMITS.maxReplyBytes / SCALE },
-      ownShares: { peerBytes: (64 * MIB) / SCALE, sessionBytes: (40 * MIB) / SCALE },
+      ownShares: { peerBytes: (64 * MIB) / SCALE, sessionBytes: (40 * MIB) / SCALE, journalMib: 0 },
     },
     ...options,
   })

@@ -178,7 +178,7 @@ test('the streams of many connections leave the sessions of clients alone', () =
       assert.is(sites[0].runner.member.executor.sessions.kept.tombstones, 0)
       assert.ok(crowds.every(({ successes, errors }) => successes >= 100 && errors === 0))
     },
-    { runner: { ownShares: { peerBytes: 0, sessionBytes: MIB } } },
+    { runner: { ownShares: { peerBytes: 0, sessionBytes: MIB, journalMib: 0 } } },
   ))
 
 test('a large value that reaches a busy member slowly does not slow down its reads of other keys', async () => {

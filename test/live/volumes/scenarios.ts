@@ -163,7 +163,7 @@ export async function staysOperable(cluster: SmallCluster): Promise<void> {
   await Promise.all([cluster.backup('full'), cluster.writeAll('d')])
   await live.stop(2)
   for (const letter of 'efg') await cluster.writeAll(letter)
-  if (setting.large === undefined) assert.ok((await live.status(0)).epoch > 0, 'the member needs a checkpoint')
+  assert.ok((await live.status(0)).epoch > 0, 'the member needs a checkpoint')
   live.start(2)
   for (const letter of 'hi') await cluster.writeAll(letter)
   await cluster.assertHolds('i')
@@ -180,7 +180,7 @@ export async function holdsBackPeers(cluster: SmallCluster): Promise<void> {
   let code = ''
   while (code === '') code = await pause(5).then(() => cluster.attempt(0, 'a'))
   assert.is(code, 'busy')
-  assert.match((await live.status(1)).warnings.join(), /journal fills its share/)
+  assert.match((await live.status(0)).warnings.join(), /journal fills its share/)
   live.start(2)
   await cluster.writeAll('b')
   await cluster.assertHolds('b')

@@ -50,6 +50,7 @@ export function withShares(options: Options): Options {
     // The feed of a learner needs memory for each instance.
     peerBytes: random.pick(options.changes === undefined ? [2000, 8000, 30_000] : [200_000, 400_000]),
     sessionBytes: random.pick([0, 200_000, 400_000]),
+    journalMib: 0,
   })
   return { ...options, shares: Array.from({ length: random.pick([1, 3]) }, draw) }
 }

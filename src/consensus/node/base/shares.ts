@@ -1,14 +1,14 @@
 import type { Membership } from '../../../core/protocol/membership.ts'
 import type { Shares } from '../../../core/protocol/messages.ts'
 
-/** The shares of a replica whose memory is not limited. */
-export const NO_SHARES: Shares = { peerBytes: 0, sessionBytes: 0 }
+/** The shares of a replica whose memory and disk are not limited. */
+export const NO_SHARES: Shares = { peerBytes: 0, sessionBytes: 0, journalMib: 0 }
 
 const MAX_RETAINED_NOTICE_BYTES = 32 << 20
 
 /**
- * The smallest shares of memory among the members, as one replica knows them, across epochs. Every member holds all
- * sessions and indexes the whole backlog, so the smallest share binds the cluster. As with the memory limit, a member
+ * The smallest shares among the members, as one replica knows them, across epochs. Every member holds all
+ * sessions and retains the whole backlog, so the smallest share binds the cluster. As with the memory limit, a member
  * that is down counts until it is removed, or until this replica restarts.
  */
 export class ClusterShares implements Shares {
@@ -16,12 +16,18 @@ export class ClusterShares implements Shares {
   /** The smallest shares; infinite if no member has one. */
   peerBytes = Number.POSITIVE_INFINITY
   sessionBytes = Number.POSITIVE_INFINITY
+  #peerJournalMib = Number.POSITIVE_INFINITY
   /** The shares of the other members, by id. */
   readonly #peers = new Map<number, Shares>()
 
   constructor(own = NO_SHARES) {
     this.own = own
     this.#update()
+  }
+
+  /** The own share grows with its volume. */
+  get journalMib(): number {
+    return Math.min(this.own.journalMib || Number.POSITIVE_INFINITY, this.#peerJournalMib)
   }
 
   /** The memory for the backlog: the conflict index, and the outcomes of executed instances. */
@@ -45,10 +51,10 @@ export class ClusterShares implements Shares {
   }
 
   /** Records the shares in a member's heartbeat. */
-  heard(id: number, { peerBytes, sessionBytes }: Shares): void {
+  heard(id: number, { peerBytes, sessionBytes, journalMib }: Shares): void {
     const known = this.#peers.get(id)
-    if (known?.peerBytes === peerBytes && known.sessionBytes === sessionBytes) return
-    this.#peers.set(id, { peerBytes, sessionBytes })
+    if (known?.peerBytes === peerBytes && known.sessionBytes === sessionBytes && known.journalMib === journalMib) return
+    this.#peers.set(id, { peerBytes, sessionBytes, journalMib })
     this.#update()
   }
 
@@ -60,8 +66,10 @@ export class ClusterShares implements Shares {
 
   #update(): void {
     const all = [this.own, ...this.#peers.values()]
-    const smallest = (name: keyof Shares) => Math.min(...all.map((shares) => shares[name]).filter((bytes) => bytes > 0))
+    const smallest = (name: keyof Shares, of = all) =>
+      Math.min(...of.map((shares) => shares[name]).filter((bytes) => bytes > 0))
     this.peerBytes = smallest('peerBytes')
     this.sessionBytes = smallest('sessionBytes')
+    this.#peerJournalMib = smallest('journalMib', all.slice(1))
   }
 }

@@ -1,15 +1,12 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Engine } from '../../../core/engine/engine.ts'
 import type { Membership } from '../../../core/protocol/membership.ts'
-import { Refuses } from '../../../core/protocol/messages.ts'
-import type { Peer } from '../../../core/protocol/peers.ts'
 import type { CoreSnapshot } from '../../../core/protocol/snapshot.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointReader, CheckpointStore, CheckpointWriter } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
-import { DISK_SHARES } from '../../system/disk-shares.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup-barrier.ts'
@@ -62,7 +59,8 @@ export interface CheckpointerOptions extends PartOptions {
   readonly journalWriter: { readonly bytes: number }
   readonly store: CheckpointStore
   readonly limits: CheckpointLimits
-  readonly space: { readonly totalBytes?: number } | undefined
+  /** The smallest share among the members. Each of them journals the writes of all. */
+  readonly shares: { readonly journalMib: number }
   readonly writeLimits: { isJournalFull: boolean }
   readonly random: () => number
   /** See {@link restoreCheckpoint}. */
@@ -194,7 +192,7 @@ export class Checkpointer implements TurnPart {
 
   get metrics(): Pick<Metrics, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes' | 'journalFull'> {
     const counts = { checkpoints: this.#taken, checkpointFailures: this.#failures }
-    return { ...counts, checkpointBytes: this.#lastBytes, journalFull: Number(this.isJournalFull) }
+    return { ...counts, checkpointBytes: this.#lastBytes, journalFull: Number(this.#options.writeLimits.isJournalFull) }
   }
 
   /**
@@ -260,10 +258,6 @@ export class Checkpointer implements TurnPart {
     return this.#options.journal.bytesFrom(this.#owedFrom)
   }
 
-  get isJournalFull(): boolean {
-    return this.#options.journal.bytes > this.#maxJournalBytes
-  }
-
   /** Whether the backlog takes so much of the journal's share of the disk that it should be discarded. */
   get needsRollover(): boolean {
     return this.owedBytes > this.#maxJournalBytes / 2
@@ -274,8 +268,7 @@ export class Checkpointer implements TurnPart {
    * without which it cannot be trimmed. A state that exceeds its own share of the disk raises it.
    */
   get #maxJournalBytes(): number {
-    const totalBytes = this.#options.space?.totalBytes ?? Number.POSITIVE_INFINITY
-    return Math.max(DISK_SHARES.journal * totalBytes, 1.5 * this.#lastBytes)
+    return Math.max(this.#options.shares.journalMib * 2 ** 20, 1.5 * this.#lastBytes)
   }
 
   /** Whether this epoch's first checkpoint with state is being written. */
@@ -310,8 +303,8 @@ export class Checkpointer implements TurnPart {
 
   poll(nowMs: number): void {
     if (nowMs >= this.#trimMs) this.#trim(nowMs)
-    const { core, writeLimits } = this.#options
-    writeLimits.isJournalFull = this.isJournalFull || core.peers.others.some(holdsWrites)
+    const { journal, writeLimits } = this.#options
+    writeLimits.isJournalFull = journal.bytes > this.#maxJournalBytes
     if (writeLimits.isJournalFull) this.hasten()
     if (this.hasWork || !this.#mayBegin || !this.#isGrown(nowMs)) return
     this.hasWork = true
@@ -581,10 +574,6 @@ export class Checkpointer implements TurnPart {
     const isSlow = this.#executionMs - this.#unowedExecutionMs > limits.longFactor * this.#dueExecutionMs
     core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0)
   }
-}
-
-function holdsWrites({ alive, refuses }: Pick<Peer, 'alive' | 'refuses'>): boolean {
-  return alive && refuses === Refuses.clusterWrites
 }
 
 function drawShare({ limits: { jitter }, random }: CheckpointerOptions): number {

@@ -117,9 +117,8 @@ export class EpochLinks {
   refusesOf(id: number): number {
     const { identity, member, leaving } = this.#options.current
     const row = identity.members === null || member === null ? -1 : rowIn(member, id)
-    if (row < 0 || member === null || leaving !== null) return this.isUp(id) ? Refuses.nothing : Refuses.everything
-    const refuses = member.core.refuses(row)
-    return refuses === Refuses.clusterWrites ? Refuses.writes : refuses
+    if (row >= 0 && member !== null && leaving === null) return member.core.refuses(row)
+    return this.isUp(id) ? Refuses.nothing : Refuses.everything
   }
 
   /** The address that the peer reports for itself; null if unknown. */

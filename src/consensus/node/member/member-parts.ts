@@ -145,8 +145,6 @@ export abstract class MemberParts implements LongCommandListener {
       stateHash: () => (machine.isReleased ? 0 : this.executor.quickHash()),
       refuses: () => {
         if (this.notReady !== null) return Refuses.everything
-        // A journal that is full for another reason than the backlog must not stop the whole cluster.
-        if (this.checkpointer?.isJournalFull && this.checkpointer.needsRollover) return Refuses.clusterWrites
         const { onlyReads, isJournalFull } = this.limits
         return onlyReads || isJournalFull || options.drain?.hasBegun ? Refuses.writes : Refuses.nothing
       },
@@ -347,7 +345,7 @@ export abstract class MemberParts implements LongCommandListener {
             neededByLearner: () => options.listener.feed?.oldestValue ?? Number.POSITIVE_INFINITY,
             random,
             limits: options.checkpointLimits ?? CHECKPOINT_LIMITS,
-            space,
+            shares,
             writeLimits: this.limits,
           })
     this.catchUp =

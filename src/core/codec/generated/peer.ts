@@ -482,7 +482,7 @@ function writeTruncated(to: Writer, value: types.Truncated): void {
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {
-  from.enter('Heartbeat', 18)
+  from.enter('Heartbeat', 19)
   return {
     type: 15,
     epoch: from.uint32(0, 'epoch'),
@@ -496,7 +496,7 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     rowFloor: from.uint53(8, 'row_floor'),
     wallMs: from.ms(9, 'wall_us'),
     sums: from.uint53s(10, 'sums'),
-    refuses: from.within(from.byte(11, 'refuses'), 0, 3, 'refuses'),
+    refuses: from.within(from.byte(11, 'refuses'), 0, 2, 'refuses'),
     memoryLimit: from.uint53(12, 'memory_limit'),
     forwardingCost: from.uint53(13, 'forwarding_cost'),
     transfers: from.list(14, limits.MAX_TRANSFERS, 'transfers', 12, (at) => ({
@@ -506,6 +506,7 @@ function readHeartbeat(from: Reader): types.Heartbeat {
     peerBytes: from.uint32(15, 'peer_bytes'),
     sessionBytes: from.uint32(16, 'session_bytes'),
     fullForwardingMs: from.uint32(17, 'full_forwarding_ms'),
+    journalMib: from.uint32(18, 'journal_mib'),
   }
 }
 
@@ -526,10 +527,26 @@ const HEARTBEAT = [
   shape(0x50585045, 15, 101, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 100, 72, 80, 88, 0, 92, 96]),
   shape(0x50585045, 15, 104, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 96, 100]),
   shape(0x50585045, 15, 105, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 104, 72, 80, 88, 92, 96, 100]),
+  shape(0x50585045, 15, 96, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 0, 0, 0, 92]),
+  shape(0x50585045, 15, 97, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 96, 72, 80, 88, 0, 0, 0, 92]),
+  shape(0x50585045, 15, 100, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 0, 0, 96]),
+  shape(0x50585045, 15, 101, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 100, 72, 80, 88, 92, 0, 0, 96]),
+  shape(0x50585045, 15, 100, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 0, 92, 0, 96]),
+  shape(0x50585045, 15, 101, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 100, 72, 80, 88, 0, 92, 0, 96]),
+  shape(0x50585045, 15, 104, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 96, 0, 100]),
+  shape(0x50585045, 15, 105, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 104, 72, 80, 88, 92, 96, 0, 100]),
+  shape(0x50585045, 15, 100, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 0, 0, 92, 96]),
+  shape(0x50585045, 15, 101, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 100, 72, 80, 88, 0, 0, 92, 96]),
+  shape(0x50585045, 15, 104, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 0, 96, 100]),
+  shape(0x50585045, 15, 105, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 104, 72, 80, 88, 92, 0, 96, 100]),
+  shape(0x50585045, 15, 104, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 0, 92, 96, 100]),
+  shape(0x50585045, 15, 105, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 104, 72, 80, 88, 0, 92, 96, 100]),
+  shape(0x50585045, 15, 108, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 0, 72, 80, 88, 92, 96, 100, 104]),
+  shape(0x50585045, 15, 109, [4, 8, 16, 24, 28, 32, 36, 44, 52, 60, 68, 108, 72, 80, 88, 92, 96, 100, 104]),
 ]
 
 function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
-  to.begin(HEARTBEAT[(value.refuses === 0 ? 0 : 1) + (value.peerBytes === 0 ? 0 : 2) + (value.sessionBytes === 0 ? 0 : 4) + (value.fullForwardingMs === 0 ? 0 : 8)] as Shape)
+  to.begin(HEARTBEAT[(value.refuses === 0 ? 0 : 1) + (value.peerBytes === 0 ? 0 : 2) + (value.sessionBytes === 0 ? 0 : 4) + (value.fullForwardingMs === 0 ? 0 : 8) + (value.journalMib === 0 ? 0 : 16)] as Shape)
   to.uint32(value.epoch)
   to.uint53(Math.round(value.sentMs * 1000))
   to.uint53(Math.round(value.echoMs * 1000))
@@ -550,6 +567,7 @@ function writeHeartbeat(to: Writer, value: types.Heartbeat): void {
   if (value.peerBytes !== 0) to.uint32(value.peerBytes)
   if (value.sessionBytes !== 0) to.uint32(value.sessionBytes)
   if (value.fullForwardingMs !== 0) to.uint32(value.fullForwardingMs)
+  if (value.journalMib !== 0) to.uint32(value.journalMib)
   if (value.refuses !== 0) to.uint32(value.refuses)
 }
 

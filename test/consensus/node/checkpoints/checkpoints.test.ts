@@ -64,6 +64,7 @@ class Subject {
       journal: this.disk.open(),
       checkpoints: this.checkpoints.open(),
       checkpointLimits: LIMITS,
+      ownShares: { peerBytes: 0, sessionBytes: 0, journalMib: 1 },
       ...(this.space !== null && { space: this.space }),
       transport: new MemoryTransport(network, { identity }),
       clock: realClock,
@@ -236,12 +237,12 @@ test('no checkpoint starts while there is no space for it, which is reported onc
   await subject.member.close()
 })
 
-test('writes are refused while the journal exceeds a quarter of the disk, until it is trimmed', async () => {
+test('writes are refused while the journal exceeds its share of the disk, until it is trimmed', async () => {
   let free = 100
-  const subject = new Subject({ totalBytes: 400_000, nearlyFullBytes: 2, fullBytes: 1, free: async () => free })
+  const subject = new Subject({ nearlyFullBytes: 2, fullBytes: 1, free: async () => free })
   await subject.start()
-  const put = () => subject.outcome(putCommand('k', 'x'.repeat(1000)))
-  while (subject.member.metrics.journalBytes <= 100_000) assert.is(await put(), 'done')
+  const put = () => subject.outcome(putCommand('k', 'x'.repeat(50_000)))
+  while (subject.member.metrics.journalBytes <= 1 << 20) assert.is(await put(), 'done')
   await until(async () => (await put()) === 'refused', 'a refusal')
   free = 300_000
   await until(async () => (await put()) === 'done', 'a write after the checkpoint')

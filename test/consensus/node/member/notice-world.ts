@@ -52,7 +52,7 @@ export class NoticeWorld {
   constructor(random: Random, count: number, peerBytes = 32 << 20) {
     const ids = Array.from({ length: count }, (_, id) => id)
     this.ids = ids
-    this.shares = new ClusterShares({ peerBytes, sessionBytes: 0 })
+    this.shares = new ClusterShares({ peerBytes, sessionBytes: 0, journalMib: 0 })
     this.#counts = ids.map(() => 0)
     this.#links = ids.map(() =>
       ids.map(() => ({ state: 'open', delayMs: random.below(120), queue: [], otherBytes: 0 })),

@@ -71,6 +71,7 @@ test('a broken member alone lifts no bound as long as the others can continue wi
       fullForwardingMs: 0,
       peerBytes: 0,
       sessionBytes: 0,
+      journalMib: 0,
       transfers: [],
     }
     replica.receive(from, {

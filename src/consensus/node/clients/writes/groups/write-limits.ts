@@ -8,7 +8,7 @@ import type { TurnPart } from '../../../base/turn-part.ts'
 /** The message for a nearly full disk, in the log, in the status, and for refused writes. */
 export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 
-export const JOURNAL_FULL = 'a journal fills its share of the disk: writes wait for a checkpoint or a catch-up'
+export const JOURNAL_FULL = 'the journal fills its share of the disk: writes wait for a checkpoint or a catch-up'
 
 /**
  * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
@@ -18,7 +18,7 @@ export const JOURNAL_FULL = 'a journal fills its share of the disk: writes wait 
 export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
   onlyReads = false
-  /** While this replica's journal, or the backlog in a peer's, exceeds its share of the disk, writes must wait. */
+  /** While the journal exceeds its share of the smallest disk among the members, writes must wait. */
   isJournalFull = false
   /**
    * While the backlog is far above its limit, or above its memory, groups larger than this many bytes are accepted only
