@@ -88,6 +88,11 @@ export const PARTS: readonly Part[] = [
     ],
   },
   {
+    name: 'power',
+    summary: 'power cuts and failed writes under a real kernel, on ext4, XFS and btrfs',
+    steps: [{ program: 'test/power/main.ts', args: [] }],
+  },
+  {
     name: 'benchmarks',
     summary: 'smoke runs of every benchmark, and of `epaxos bench`',
     steps: [tests(['--tiers', 'campaign', 'test/bench/', 'test/cli/bench'])],
