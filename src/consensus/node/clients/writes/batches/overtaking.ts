@@ -2,9 +2,10 @@
  * While large groups fill what a replica may have in flight, much smaller ones overtake those that wait. They get
  * batches of their own, which admission control does not hold back. Groups that interfere keep their order.
  */
+
+import { KeyCounts } from '../../../../../core/engine/key-counts.ts'
 import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { FullBatch } from './batching.ts'
-import { KeyCounts } from './key-counts.ts'
 import { type Part, splitBatch } from './splitting.ts'
 
 /** A group is negligible if its size, with a fixed cost, is below this fraction of the average. */

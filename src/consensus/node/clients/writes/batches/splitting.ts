@@ -1,8 +1,8 @@
 /** Splits a batch by the keys of its groups, and joins batches. A group is never split. */
 import { EVERYTHING } from '../../../../../core/engine/footprint.ts'
+import { allKeysOf, KeyCounts, type KeyRanges } from '../../../../../core/engine/key-counts.ts'
 import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { FullBatch, GroupEnd } from './batching.ts'
-import { allKeysOf, KeyCounts, type KeyRanges } from './key-counts.ts'
 
 /**
  * How a batch is proposed:

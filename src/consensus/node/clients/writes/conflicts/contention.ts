@@ -1,5 +1,5 @@
 import type { Footprint } from '../../../../../core/engine/footprint.ts'
-import { allKeysOf, hasAny, type KeyRanges } from '../batches/key-counts.ts'
+import { allKeysOf, hasAny, type KeyRanges } from '../../../../../core/engine/key-counts.ts'
 
 /** How long a key stays contended after the last write of another site. */
 const CONTENDED_MS = 3000

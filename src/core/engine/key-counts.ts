@@ -1,4 +1,4 @@
-import { EVERYTHING, type Footprint } from '../../../../../core/engine/footprint.ts'
+import { EVERYTHING, type Footprint } from './footprint.ts'
 
 /** A range of the words of a footprint. */
 type Range = readonly [start: number, end: number]
