@@ -11,16 +11,24 @@ export interface RawNodeOptions {
   readonly engine: Engine
   /** The bytes of all durable records that are not truncated, in order; none at the first start. */
   readonly records: Iterable<Uint8Array>
+  /**
+   * Set it from the first start after a loss of records, until `status.isRejoining` is false. A member without
+   * records then counts as down until a majority has admitted it. A member with any records ignores the option.
+   */
+  readonly rejoin?: boolean | undefined
   /** Returns monotonic time in ms, such as `performance.now()`. Safety does not depend on it. */
   readonly clock: () => number
-  /** Returns a number in [0, 1), for the jitter of retries. Default: `Math.random`. */
+  /** Returns a number in [0, 1), for the jitter of retries and snapshots. Default: `Math.random`. */
   readonly random?: (() => number) | undefined
-  /** A snapshot is due when the records after the last one exceed both its size and this. Default: 4 MiB. */
+  /** A snapshot is due when the records after the last one exceed about both its size and this. Default: 4 MiB. */
   readonly logBytes?: number | undefined
   /**
-   * The memory for commands that some member has not applied. Beyond it, that one needs a snapshot. Default: 32 MiB.
+   * The memory for commands that some member has not applied, in addition to the size of the state. Beyond it, that
+   * member needs a snapshot. Default: 32 MiB.
    */
   readonly backlogBytes?: number | undefined
+  /** A proposal that cannot start for this long is refused; one that cannot commit is withdrawn. Default: 2,500. */
+  readonly outageMs?: number | undefined
 }
 
 /** The keys that a command may access. Two commands interfere if one writes a key that the other reads or writes. */
@@ -51,7 +59,7 @@ export type Effect =
   | { readonly type: 'restore'; readonly state: Uint8Array }
 
 export interface RawNodeStatus {
-  /** Whether a majority is up, as far as this member knows. Without one, requests wait. */
+  /** Whether a majority is up, as far as this member knows. Without one, no request starts. */
   readonly hasQuorum: boolean
   /** The number of proposals and reads that have not ended. */
   readonly pending: number
@@ -59,4 +67,8 @@ export interface RawNodeStatus {
   readonly backlogBytes: number
   /** How often the cluster has discarded its backlog, as far as this member knows. */
   readonly epoch: number
+  /** Whether the member has started with `rejoin` and without records, and does not vote yet. */
+  readonly isRejoining: boolean
+  /** The time on the host's clock at which to iterate `effects()` again, if no other method is called before. */
+  readonly dueMs: number
 }

@@ -1,13 +1,19 @@
-import { isBytes } from './base/bytes.ts'
+import { concatenated, isBytes } from './base/bytes.ts'
 import { asError, EpaxosError, ErrorCode } from './base/errors.ts'
 import { decodeFrame } from './codec/core.ts'
 import {
+  decodePiece,
   decodeSnapshot,
+  encodeNumbers,
+  encodePiece,
   encodeSnapshot,
   headOf,
+  NOT_YET,
+  numberAt,
   type Packet,
   PacketCodec,
   PacketKind,
+  type Piece,
   type Snapshot,
 } from './codec/packet.ts'
 import { malformed, tooLarge } from './codec/primitives/limits.ts'
@@ -24,10 +30,11 @@ import {
 import type { Effect, Keys, RawNodeOptions, RawNodeStatus } from './host.ts'
 import { contradiction } from './protocol/assert.ts'
 import { initialMembership, type Membership } from './protocol/membership.ts'
-import { type Batch, isCoreMessage, type Message } from './protocol/messages.ts'
-import type { Read } from './protocol/open-reads.ts'
+import { isCoreMessage, type Message } from './protocol/messages.ts'
 import { emptySnapshotHead, type SnapshotPart } from './protocol/snapshot.ts'
-import { LOST_RECORDS, RawEpoch, type Request } from './raw-epoch.ts'
+import { OUTAGE_SILENCE_MS } from './protocol/timing.ts'
+import { LOST_RECORDS, type Queue, RawEpoch } from './raw-epoch.ts'
+import { isExpired, type Offer, pieceOf, SnapshotFetch } from './raw-transfer.ts'
 
 /** The limit on open requests also bounds the size of a component (protocol.md §6). */
 const MAX_PENDING = 1024
@@ -36,12 +43,8 @@ const MAX_PENDING = 1024
 const MAX_COMMAND_BYTES = 1 << 20
 const MAX_KEYS = 1 << 16
 
-/**
- * A member that hears from a later epoch waits this long before it requests a snapshot, because it may be about to
- * execute the rollover itself. The wait grows fourfold with each request, since a snapshot may take long to arrive.
- */
-const FIRST_ASK_MS = 250
-const MAX_ASK_MS = 16_000
+/** The interval between requests to rejoin. */
+const REJOIN_MS = 1000
 
 /** The node that has last reset each engine. */
 const owners = new WeakMap<Engine, RawNode>()
@@ -57,10 +60,12 @@ export class RawNode {
   readonly #options: RawNodeOptions
   readonly #members: Membership
   readonly #codec: PacketCodec
-  /** Identifies this start. It must not repeat, even if the host's random numbers do. */
-  readonly #start = crypto.getRandomValues(new Uint32Array(2)).reduce((high, low) => (high >>> 11) * 2 ** 32 + low)
+  /** Identifies this start. */
+  readonly #start = uniqueNumber()
   readonly #startMs: number
-  readonly #queue: Request[] = []
+  #turnMs = 0
+  #outageCheckMs = 0
+  readonly #queue: Queue = { reads: [], proposals: [] }
   #lastRequest = 0
   #epoch: RawEpoch
   /** The effects that the host has not taken: the older ones in reverse order, and the newer ones. */
@@ -73,15 +78,22 @@ export class RawNode {
   #epochRecord = 0
   /** For each record that is not durable, what to do when it is. */
   readonly #onDurable: (() => void)[] = []
-  /** The size of the last snapshot, and of the records after it. */
-  #snapshotBytes = 0
-  #logBytes = 0
+  /** The size of the host's state in the last snapshot. */
+  #stateBytes = 0
+  /** The bytes of records that may follow before the next snapshot is due. */
+  #logBytesLeft = 0
   /** The progress of the next snapshot: its effect is due, emitted, or taken by the host. */
   #snapshotStep: 'none' | 'due' | 'emitted' | 'taken' = 'none'
-  /** The peers in earlier epochs that wait for a snapshot. */
+  /** The peers in earlier epochs that wait for a snapshot, and the one from which they pull. */
   readonly #receivers = new Set<number>()
-  /** When to request a snapshot, the last wait, and the peers that were tried; null unless one is in a later epoch. */
-  #ask: { readonly dueMs: number; readonly waitMs: number; readonly tried: readonly number[] } | null = null
+  #offer: Offer | null = null
+  /** Null unless a peer is in a later epoch. */
+  #fetch: SnapshotFetch | null = null
+  /** The first epoch in which this member may vote: 0 unless it rejoins, and infinite until it has a grant. */
+  #firstEpoch = 0
+  #rejoinAskMs = 0
+  /** By member, the last grant that it was sent. */
+  readonly #grants = new Map<number, { readonly start: number; readonly epoch: number }>()
   /** A peer's snapshot that waits to be installed. */
   #received: Snapshot | null = null
   #failure: Error | null = null
@@ -100,23 +112,27 @@ export class RawNode {
     this.#startMs = clock()
     const log = sinceLastSnapshot(Array.from(records, (bytes) => this.#codec.decode(bytes, 'record')))
     this.#lastRecord = this.#takenRecord = log.at(-1)?.number ?? 0
+    if (options.rejoin === true && log.length === 0) this.#firstEpoch = Number.POSITIVE_INFINITY
     let parts = this.#emptyEpoch(0)
+    this.#scheduleSnapshot(0, 0)
     if (log[0]?.kind === PacketKind.snapshot) {
       const { number, body } = log.shift() as Packet
       const snapshot = decodeSnapshot(body, this.#members)
       parts = snapshot.parts
-      this.#snapshotBytes = body.length
+      this.#scheduleSnapshot(snapshot.state.length, body.length)
       this.#newerEffects.push({ type: 'restore', state: snapshot.state }, { type: 'truncate', before: number })
     }
     const values = log.map(({ body }) => body)
-    for (const { length } of values) this.#logBytes += length
+    for (const { length } of values) this.#logBytesLeft -= length
     owners.set(engine, this)
     this.#epoch = this.#newEpoch(parts, values)
   }
 
   get status(): RawNodeStatus {
     const { core, pending, backlogBytes } = this.#epoch
-    return { hasQuorum: core.hasQuorum, pending: pending + this.#queue.length, backlogBytes, epoch: core.epoch }
+    // The added microsecond keeps a rounding error from making the time early.
+    const [isRejoining, dueMs] = [this.#firstEpoch > 0, this.#dueMs + this.#startMs - 1 + 0.001]
+    return { hasQuorum: core.hasQuorum, pending, backlogBytes, epoch: core.epoch, isRejoining, dueMs }
   }
 
   /**
@@ -129,7 +145,9 @@ export class RawNode {
     if (!isBytes(command) || command.length === 0)
       throw new EpaxosError(ErrorCode.badCommand, 'invalid command: must be a Uint8Array that is not empty')
     if (command.length > MAX_COMMAND_BYTES) throw tooLarge('command size', command.length, MAX_COMMAND_BYTES)
-    return this.#enqueue({ footprint: footprintOf(keys), commands: new Uint8Array(command) })
+    const [footprint, commands, request] = [footprintOf(keys), new Uint8Array(command), this.#nextRequest()]
+    this.#queue.proposals.push({ footprint, commands, request, sinceMs: this.#epoch.core.nowMs })
+    return request
   }
 
   /**
@@ -140,7 +158,9 @@ export class RawNode {
    */
   read(key: Key): number {
     hashKey(bytesOfKey(key))
-    return this.#enqueue({ ...hashed, namespace: null, everything: false, wanted: true })
+    const read = { ...hashed, namespace: null, everything: false, wanted: true, request: this.#nextRequest() }
+    this.#queue.reads.push(read)
+    return read.request
   }
 
   /**
@@ -149,24 +169,13 @@ export class RawNode {
    * @throws `malformed`, `corrupt`, `wrong_format` or `foreign_cluster`, after which the node continues
    */
   receive(bytes: Uint8Array): void {
-    const { kind, from, epoch, number, body } = this.#codec.decode(bytes, 'message')
-    const messages: Message[] = []
-    const snapshot = kind === PacketKind.snapshot ? decodeSnapshot(body, this.#members) : null
-    if (snapshot === null) {
-      decodeFrame(body, this.#members, (message) => {
-        if (!isCoreMessage(message)) throw malformed(`unexpected type ${message.type}`)
-        messages.push(message)
-      })
-    } else if (headOf(snapshot.parts).epoch !== epoch) throw malformed('a snapshot of another epoch')
-    this.#run(({ core, isClosed, starts }) => {
-      if (epoch > core.epoch) {
-        if (snapshot === null) this.#askForSnapshot(from, core.nowMs)
-        else this.#received = snapshot
-      } else if (epoch < core.epoch) {
-        // The request is outdated if the peer has already spoken in this epoch.
-        if (kind === PacketKind.snapshotAsk && starts[from] !== number) this.#receivers.add(from)
-      } else if (!isClosed) this.#epoch.receive(from, number, messages)
-    })
+    const packet = this.#codec.decode(bytes, 'message')
+    const { kind, body } = packet
+    if (kind === PacketKind.protocol) this.#onFrame(packet)
+    else if (kind === PacketKind.snapshot) this.#onPiece(packet, decodePiece(body))
+    else if (kind === PacketKind.snapshotAsk) this.#onSnapshotAsk(packet, numberAt(body, 0))
+    else if (kind === PacketKind.rejoinAsk) this.#onRejoinAsk(packet)
+    else this.#onGrant(numberAt(body, 0), numberAt(body, 1))
   }
 
   /**
@@ -204,15 +213,17 @@ export class RawNode {
       if (epoch.isClosed) return this.#enter({ state, parts: this.#emptyEpoch(epoch.core.epoch + 1) })
       const parts = epoch.snapshot()
       this.#persistSnapshot({ state, parts })
-      for (const peer of this.#receivers)
-        this.#send(PacketKind.snapshot, peer, encodeSnapshot({ state, parts: withoutVotes(parts) }, this.#members))
+      if (this.#receivers.size === 0) return
+      const bytes = concatenated(encodeSnapshot({ state, parts: withoutVotes(parts) }, this.#members))
+      this.#offer = { id: uniqueNumber(), bytes, usedMs: epoch.core.nowMs }
+      for (const peer of this.#receivers) this.#send(PacketKind.snapshot, peer, encodePiece(pieceOf(this.#offer, 0)))
       this.#receivers.clear()
     })
   }
 
   /**
    * Runs the timers, and yields what the host must do, in order, until nothing is left. Iterate it after other calls,
-   * and about every 10 ms. The loop may call any method; effects that it leaves are kept for the next iteration.
+   * and at `status.dueMs`. The loop may call any method; effects that it leaves are kept for the next iteration.
    */
   *effects(): Generator<Effect, void, undefined> {
     for (;;) {
@@ -229,25 +240,28 @@ export class RawNode {
   }
 
   #turn(): void {
-    const { logBytes = 4 << 20, backlogBytes = 32 << 20 } = this.#options
+    const { backlogBytes = 32 << 20 } = this.#options
     const mayChangeState = this.#snapshotStep === 'none' || this.#snapshotStep === 'due'
     if (mayChangeState && this.#received !== null) this.#install(this.#received)
     const epoch = this.#epoch
-    if (epoch.isClosed || this.#isEntering) return
-    epoch.core.tick(epoch.core.nowMs)
-    epoch.startRequests(backlogBytes)
+    this.#turnMs = epoch.core.nowMs
+    if (this.#firstEpoch === Number.POSITIVE_INFINITY && this.#turnMs >= this.#rejoinAskMs) this.#askToRejoin()
+    if (this.#offer !== null && isExpired(this.#offer, this.#turnMs)) this.#offer = null
+    if (this.#isSilent) return
+    epoch.core.tick(this.#turnMs)
+    // The backlog must hold the commands that arrive while a member fetches the state.
+    epoch.startRequests(backlogBytes + this.#stateBytes)
     epoch.flush()
     if (!mayChangeState) return
     epoch.execute()
-    const isLogLong = this.#logBytes > Math.max(logBytes, this.#snapshotBytes)
-    if (this.#snapshotStep === 'due' || isLogLong || epoch.isClosed || this.#receivers.size > 0) {
+    if (this.#snapshotStep === 'due' || this.#logBytesLeft < 0 || epoch.isClosed || this.#receivers.size > 0) {
       this.#snapshotStep = 'emitted'
       this.#newerEffects.push({ type: 'snapshot' })
     }
   }
 
   /** Advances the time, and changes the node. An error leaves it in an unknown state, so it stops the node. */
-  #run(change: (epoch: RawEpoch) => void): void {
+  #run<Result>(change: (epoch: RawEpoch) => Result): Result {
     if (owners.get(this.#options.engine) !== this) this.#failure ??= new Error('another node uses its engine')
     if (this.#failure !== null)
       throw new EpaxosError(ErrorCode.closed, `the node has stopped: ${this.#failure.message}`, {
@@ -255,7 +269,8 @@ export class RawNode {
       })
     this.#epoch.core.advance(this.#nowMs)
     try {
-      change(this.#epoch)
+      this.#checkOutage()
+      return change(this.#epoch)
     } catch (cause) {
       this.#olderEffects = []
       this.#failure =
@@ -264,6 +279,14 @@ export class RawNode {
           : new EpaxosError(ErrorCode.contradiction, asError(cause).message, { cause })
       throw this.#failure
     }
+  }
+
+  /** It precedes all input, so that a member which was paused withdraws its proposals before it could resend them. */
+  #checkOutage(): void {
+    const { nowMs, timing } = this.#epoch.core
+    if (nowMs < this.#outageCheckMs) return
+    this.#outageCheckMs = nowMs + timing.checkIntervalMs
+    this.#epoch.expire(nowMs - (this.#options.outageMs ?? OUTAGE_SILENCE_MS))
   }
 
   /** The protocol takes a time of 0 for none. */
@@ -279,11 +302,20 @@ export class RawNode {
     return this.#durableRecord < this.#epochRecord
   }
 
-  #enqueue(request: Batch | Read): number {
-    if (this.#epoch.pending + this.#queue.length >= MAX_PENDING)
-      throw new EpaxosError(ErrorCode.busy, `${MAX_PENDING} requests are pending`)
-    this.#run(() => this.#queue.push({ ...request, request: ++this.#lastRequest }))
-    return this.#lastRequest
+  /** Whether the member takes no part in its epoch: it rejoins, or the epoch is not durable or has ended. */
+  get #isSilent(): boolean {
+    return this.#firstEpoch > 0 || this.#isEntering || this.#epoch.isClosed
+  }
+
+  get #dueMs(): number {
+    const { dueMs, briefMs, timing } = this.#epoch.core
+    if (this.#isSilent) return this.#turnMs + timing.idleHeartbeatMs
+    return briefMs > this.#turnMs ? briefMs : Math.max(dueMs, this.#turnMs + timing.checkIntervalMs)
+  }
+
+  #nextRequest(): number {
+    if (this.#epoch.pending >= MAX_PENDING) throw new EpaxosError(ErrorCode.busy, `${MAX_PENDING} requests are pending`)
+    return this.#run(() => ++this.#lastRequest)
   }
 
   #send(kind: number, to: number, body: readonly Uint8Array[]): void {
@@ -295,27 +327,90 @@ export class RawNode {
     const number = ++this.#lastRecord
     const bytes = this.#codec.encode({ kind, to: this.#options.id, epoch: this.#epoch.core.epoch, number }, body)
     this.#onDurable.push(onDurable)
-    this.#logBytes += bytes.length
+    this.#logBytesLeft -= bytes.length
     this.#newerEffects.push({ type: 'persist', number, bytes })
     return bytes.length
   }
 
   #persistSnapshot(snapshot: Snapshot): void {
     const before = this.#lastRecord + 1
-    const truncate = () => this.#newerEffects.push({ type: 'truncate', before })
-    this.#snapshotBytes = this.#persist(PacketKind.snapshot, encodeSnapshot(snapshot, this.#members), truncate)
-    this.#logBytes = 0
+    const bytes = this.#persist(PacketKind.snapshot, encodeSnapshot(snapshot, this.#members), () => {
+      this.#newerEffects.push({ type: 'truncate', before })
+      // The first record of a member that rejoins is the snapshot of a granted epoch.
+      this.#firstEpoch = 0
+    })
+    this.#scheduleSnapshot(snapshot.state.length, bytes)
   }
 
-  #askForSnapshot(peer: number, nowMs: number): void {
-    this.#ask ??= { dueMs: nowMs + FIRST_ASK_MS, waitMs: FIRST_ASK_MS, tried: [] }
-    const { dueMs, waitMs, tried } = this.#ask
-    // A peer that was tried may be unable to receive, so the others get the time of a heartbeat to go first.
-    const isTried = tried.includes(peer)
-    if (nowMs < dueMs + (isTried ? FIRST_ASK_MS : 0) || this.#epoch.isClosed || this.#isEntering) return
-    this.#send(PacketKind.snapshotAsk, peer, [])
-    const nextMs = Math.min(4 * waitMs, MAX_ASK_MS)
-    this.#ask = { dueMs: nowMs + nextMs, waitMs: nextMs, tried: isTried ? [peer] : [...tried, peer] }
+  /** Each member draws its interval from a range of its own, so that the members rarely pause together. */
+  #scheduleSnapshot(stateBytes: number, snapshotBytes: number): void {
+    const { id, engine, logBytes = 4 << 20, random = Math.random } = this.#options
+    this.#stateBytes = stateBytes
+    this.#logBytesLeft = Math.max(logBytes, snapshotBytes) * (0.5 + (id + random() / 2) / engine.replicas)
+  }
+
+  #onFrame({ from, epoch, number, body }: Packet): void {
+    const messages: Message[] = []
+    decodeFrame(body, this.#members, (message) => {
+      if (!isCoreMessage(message)) throw malformed(`unexpected type ${message.type}`)
+      messages.push(message)
+    })
+    this.#run(({ core, isClosed }) => {
+      if (isClosed || epoch < this.#firstEpoch) return
+      if (epoch === core.epoch) this.#epoch.receive(from, number, messages)
+      // After its open snapshot, the member may execute the rollover itself.
+      if (epoch <= core.epoch || this.#isEntering || this.#received !== null || this.#snapshotStep === 'taken') return
+      const ask = (peer: number, index: number) => this.#send(PacketKind.snapshotAsk, peer, [encodeNumbers(index)])
+      this.#fetch ??= new SnapshotFetch(core.nowMs, ask)
+      this.#fetch.heard(from, core.nowMs)
+    })
+  }
+
+  #onSnapshotAsk({ from, epoch, number }: Packet, index: number): void {
+    this.#run(({ core, starts }) => {
+      // The request is outdated if the peer has already spoken in this epoch.
+      if (epoch >= core.epoch || starts[from] === number || this.#isSilent) return
+      if (this.#offer === null) this.#receivers.add(from)
+      else this.#offer.usedMs = core.nowMs
+      this.#send(PacketKind.snapshot, from, encodePiece(this.#offer === null ? NOT_YET : pieceOf(this.#offer, index)))
+    })
+  }
+
+  #onPiece({ from, epoch }: Packet, piece: Piece): void {
+    const bytes = this.#run(({ core }) => {
+      return epoch > core.epoch && epoch >= this.#firstEpoch ? this.#fetch?.receive(from, piece, core.nowMs) : null
+    })
+    if (!bytes) return
+    this.#fetch = null
+    const snapshot = decodeSnapshot(bytes, this.#members)
+    if (headOf(snapshot.parts).epoch !== epoch) throw malformed('a snapshot of another epoch')
+    this.#received = snapshot
+  }
+
+  #askToRejoin(): void {
+    this.#rejoinAskMs = this.#turnMs + REJOIN_MS
+    for (const { id } of this.#epoch.core.peers.others) this.#send(PacketKind.rejoinAsk, id, [])
+  }
+
+  #onRejoinAsk({ from, number }: Packet): void {
+    this.#run(({ starts, rejoiners }) => {
+      const grant = this.#grants.get(from)
+      if (grant?.start === number) this.#grant(from, number, grant.epoch)
+      else if (starts[from] !== number && !this.#isSilent) rejoiners.set(from, number)
+    })
+  }
+
+  #grant(member: number, start: number, epoch: number): void {
+    this.#grants.set(member, { start, epoch })
+    this.#send(PacketKind.rejoinGrant, member, [encodeNumbers(start, epoch)])
+  }
+
+  /** A grant for an earlier start is void: that start may have voted in the epoch, and lost its disk again. */
+  #onGrant(start: number, epoch: number): void {
+    if (epoch === 0) throw malformed('a grant for the first epoch')
+    this.#run(() => {
+      if (start === this.#start) this.#firstEpoch = Math.min(this.#firstEpoch, epoch)
+    })
   }
 
   /** Follows the peers into a later epoch. This member has no votes there, so nothing has to be merged. */
@@ -333,7 +428,7 @@ export class RawNode {
     this.#epoch = this.#newEpoch(snapshot.parts, [])
     this.#persistSnapshot(snapshot)
     this.#epochRecord = this.#lastRecord
-    this.#ask = null
+    this.#fetch = this.#offer = null
   }
 
   #emptyEpoch(epoch: number): readonly SnapshotPart[] {
@@ -354,10 +449,16 @@ export class RawNode {
       nowMs: this.#nowMs,
       queue: this.#queue,
       emit: (effect) => this.#newerEffects.push(effect),
+      grant: (member, start) => this.#grant(member, start, members.epoch + 1),
       send: (to, frame) => this.#send(PacketKind.protocol, to, [frame]),
       persist: (value, onDurable) => this.#persist(PacketKind.protocol, [value], onDurable),
     })
   }
+}
+
+/** Returns 53 random bits, which do not repeat even if the host's random numbers do. */
+function uniqueNumber(): number {
+  return crypto.getRandomValues(new Uint32Array(2)).reduce((high, low) => (high >>> 11) * 2 ** 32 + low)
 }
 
 /** Returns the records that a start needs. Earlier ones may be partly deleted. */
@@ -402,6 +503,8 @@ function checkOptions(options: RawNodeOptions): void {
     random = Math.random,
     logBytes = 1,
     backlogBytes = 1,
+    outageMs = 1,
+    rejoin = false,
     ...unknown
   } = { ...options }
   const check = (name: keyof RawNodeOptions, isValid: boolean, rule: string) => {
@@ -416,6 +519,8 @@ function checkOptions(options: RawNodeOptions): void {
   check('random', typeof random === 'function' && random() < 1, 'a function that returns a number in [0, 1)')
   check('logBytes', typeof logBytes === 'number' && logBytes > 0, 'a positive number')
   check('backlogBytes', typeof backlogBytes === 'number' && backlogBytes > 0, 'a positive number')
+  check('outageMs', typeof outageMs === 'number' && outageMs > 0, 'a positive number')
+  check('rejoin', rejoin === false || (rejoin === true && engine.replicas > 2), 'false, or true with 3 or more members')
 }
 
 function invalid(code: ErrorCode, name: string, rule: string, value: unknown): EpaxosError {

@@ -129,3 +129,14 @@ const MAPPED_BYTES = 32 << 20
 export function transientBuffer(minLength: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(minLength > LARGE_BYTES ? Math.max(minLength, MAPPED_BYTES) : minLength)
 }
+
+/** Returns the parts in one new array, after `headerBytes` of zeros. */
+export function concatenated(parts: readonly Uint8Array[], headerBytes = 0): Uint8Array {
+  const bytes = new Uint8Array(parts.reduce((size, part) => size + part.length, headerBytes))
+  let at = headerBytes
+  for (const part of parts) {
+    bytes.set(part, at)
+    at += part.length
+  }
+  return bytes
+}

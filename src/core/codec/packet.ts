@@ -1,10 +1,10 @@
-import { isBytes, readU32, readU64, writeU32, writeU64 } from '../base/bytes.ts'
+import { concatenated, isBytes, readU32, readU64, writeU32, writeU64 } from '../base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { Membership } from '../protocol/membership.ts'
 import type { SnapshotHead, SnapshotPart } from '../protocol/snapshot.ts'
 import { decodeCoreSnapshot, encodeCoreSnapshot } from './core-snapshot.ts'
 import { crc32 } from './frame.ts'
-import { FORMAT_VERSION } from './primitives/limits.ts'
+import { FORMAT_VERSION, malformed } from './primitives/limits.ts'
 
 /**
  * A packet is a message or a record of a `RawNode`. It identifies itself, because the host has no handshake and no data
@@ -26,11 +26,19 @@ export interface Packet {
   readonly body: Uint8Array
 }
 
-/**
- * The body of `protocol` is a frame or a journal value. That of `snapshot` is the size of the host's state as a u32,
- * that state, and the snapshot of the protocol. `snapshotAsk` has none.
- */
-export const PacketKind = { protocol: 0, snapshot: 1, snapshotAsk: 2 } as const
+/** The kinds of packets, with their bodies. */
+export const PacketKind = {
+  /** A frame, or a journal value. */
+  protocol: 0,
+  /** In a record: u32 size of the host's state · that state · snapshot of the protocol. In a message: a `Piece`. */
+  snapshot: 1,
+  /** u64 index of the requested piece. */
+  snapshotAsk: 2,
+  /** None. The sender has lost its disk (protocol.md §11, Rejoin). */
+  rejoinAsk: 3,
+  /** u64 number of the start that has asked · u64 first epoch in which it may vote. */
+  rejoinGrant: 4,
+} as const
 
 const HEADER_BYTES = 28
 
@@ -47,22 +55,17 @@ export class PacketCodec {
   }
 
   encode({ kind, to, epoch, number }: Omit<Packet, 'from' | 'body'>, body: readonly Uint8Array[]): Uint8Array {
-    const bytes = new Uint8Array(body.reduce((size, part) => size + part.length, HEADER_BYTES))
+    const bytes = concatenated(body, HEADER_BYTES)
     writeU32(bytes, 4, FORMAT_VERSION)
     writeU32(bytes, 8, this.#cluster)
     bytes.set([this.#members, kind, this.#id, to], 12)
     writeU32(bytes, 16, epoch)
     writeU64(bytes, 20, number)
-    let at = HEADER_BYTES
-    for (const part of body) {
-      bytes.set(part, at)
-      at += part.length
-    }
     writeU32(bytes, 0, crc32(bytes.subarray(4)))
     return bytes
   }
 
-  /** Throws an `EpaxosError` unless the bytes are an intact packet for this member. The body is a copy. */
+  /** Throws an `EpaxosError` unless the bytes are an intact packet for this member. A record's body is a copy. */
   decode(bytes: Uint8Array, what: 'message' | 'record'): Packet {
     const isRecord = what === 'record'
     const invalid = (code: ErrorCode, why: string) => new EpaxosError(code, `invalid ${what}: ${why}`)
@@ -78,9 +81,9 @@ export class PacketCodec {
     if (readU32(bytes, 8) !== this.#cluster || members !== this.#members)
       throw invalid(foreign, 'it belongs to a cluster with another name or size')
     if (to !== this.#id) throw invalid(foreign, `must be for member ${this.#id}, got one for member ${to}`)
-    if (from >= members || (from === to) !== isRecord || kind > PacketKind.snapshotAsk)
+    if (from >= members || (from === to) !== isRecord || kind > PacketKind.rejoinGrant)
       throw invalid(unreadable, `it is not a ${what}`)
-    const body = new Uint8Array(bytes.subarray(HEADER_BYTES))
+    const body = isRecord ? new Uint8Array(bytes.subarray(HEADER_BYTES)) : bytes.subarray(HEADER_BYTES)
     return { kind, from, to, epoch: readU32(bytes, 16), number: readU64(bytes, 20), body }
   }
 }
@@ -106,4 +109,39 @@ export function encodeSnapshot({ state, parts }: Snapshot, { clusterVersion }: M
 export function decodeSnapshot(body: Uint8Array, members: Membership): Snapshot {
   const end = 4 + readU32(body, 0)
   return { parts: [...decodeCoreSnapshot([body.subarray(end)], members)], state: body.slice(4, end) }
+}
+
+export function encodeNumbers(...numbers: readonly number[]): Uint8Array {
+  const bytes = new Uint8Array(8 * numbers.length)
+  for (const [at, number] of numbers.entries()) writeU64(bytes, 8 * at, number)
+  return bytes
+}
+
+/** Returns the u64 at this position of a body. Throws an `EpaxosError` with code `malformed`. */
+export function numberAt(body: Uint8Array, position: number): number {
+  if (body.length < 8 * (position + 1)) throw malformed('its body is too short')
+  return readU64(body, 8 * position)
+}
+
+/** With its headers, a piece stays below 64 kB. */
+export const PIECE_BYTES = 60 << 10
+
+/** One of the `count` pieces of an encoded snapshot: three u64, and its bytes. */
+export interface Piece {
+  readonly id: number
+  readonly count: number
+  readonly index: number
+  readonly bytes: Uint8Array
+}
+
+/** The response while the snapshot is being taken. */
+export const NOT_YET: Piece = { id: 0, count: 0, index: 0, bytes: new Uint8Array(0) }
+
+export function encodePiece({ id, count, index, bytes }: Piece): Uint8Array[] {
+  return [encodeNumbers(id, count, index), bytes]
+}
+
+export function decodePiece(body: Uint8Array): Piece {
+  const bytes = new Uint8Array(body.subarray(24))
+  return { id: numberAt(body, 0), count: numberAt(body, 1), index: numberAt(body, 2), bytes }
 }

@@ -1,12 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeMessage } from '../../../src/core/codec/core.ts'
-import { PacketCodec, PacketKind } from '../../../src/core/codec/packet.ts'
+import { encodePiece, PacketCodec, PacketKind } from '../../../src/core/codec/packet.ts'
 import { type Effect, RawNode, type RawNodeOptions, ReferenceEngine } from '../../../src/core/index.ts'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
 import { freshSeed } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
-import { Cluster, type Host } from './hosts.ts'
+import { type State, startHosts } from './hosts.ts'
 import { simulate } from './simulation.ts'
 
 const test = suite('RawNode')
@@ -31,33 +31,13 @@ const typesOf = (effects: Iterable<Effect>) => Array.from(effects, ({ type }) =>
 const bytesOf = (effects: Effect[], type: 'send' | 'persist') =>
   effects.flatMap((effect) => (effect.type === type ? [effect.bytes] : []))
 
-function threeHosts(limits: Cluster['limits'] = {}) {
-  const cluster = new Cluster(
-    [3, 3, 3].map((members) => new ReferenceEngine(members)),
-    limits,
-  )
-  const [a, b, c] = cluster.hosts as [Host, Host, Host]
-  const outcomes: string[] = []
-  let value = 0
-  const write = (host: Host, count = 1) => {
-    for (let left = count; left > 0; left--) {
-      host.propose({ key: 'k', value: ++value }, (result) =>
-        outcomes.push(typeof result === 'string' ? result : 'done'),
-      )
-      cluster.run(20)
-    }
-  }
-  cluster.run(500)
-  return { cluster, a, b, c, write, outcomes }
-}
-
 test('a few seeds pass the simulation', async () => {
   for (const offset of [0, 3]) await simulate(freshSeed() + offset)
 })
 
 test('no vote counts or leaves before the host has reported its record as durable', () => {
   for (const slow of [0, 1]) {
-    const { cluster, a, c, write, outcomes } = threeHosts()
+    const { cluster, a, c, write, outcomes } = startHosts()
     c.crash()
     cluster.run(1000)
     cluster.diskMs = (id) => (id === slow ? 200 : 1)
@@ -70,7 +50,7 @@ test('no vote counts or leaves before the host has reported its record as durabl
 })
 
 test('a proposal that recovery has made a no-op is refused', () => {
-  const { cluster, a, b, write, outcomes } = threeHosts()
+  const { cluster, a, b, write, outcomes } = startHosts()
   cluster.delaysMs = () => []
   write(a)
   // The second proposal reveals the slot of the first, whose coordinator is then cut off.
@@ -84,7 +64,7 @@ test('a proposal that recovery has made a no-op is refused', () => {
 })
 
 test('the log and the backlog stay bounded, and only a member that is down causes rollovers', () => {
-  const { cluster, a, c, write } = threeHosts({ logBytes: 5000, backlogBytes: 50_000 })
+  const { cluster, a, c, write } = startHosts({ logBytes: 5000, backlogBytes: 50_000 })
   const writeAndCheck = () => {
     for (let round = 0; round < 300; round++) {
       write(a)
@@ -101,11 +81,12 @@ test('the log and the backlog stay bounded, and only a member that is down cause
 })
 
 test('a member is silent in an epoch until its snapshot is durable, and its open proposals end as unknown', () => {
-  const { cluster, a, c, write, outcomes } = threeHosts({ backlogBytes: 5000 })
+  const { cluster, a, c, write, outcomes } = startHosts({ backlogBytes: 5000 })
   cluster.delaysMs = (_, to) => (to === 2 ? [] : [1])
   write(c)
+  cluster.run(10_000)
   write(a, 15)
-  cluster.run(15_000)
+  cluster.run(5000)
   assert.is(a.node?.status.epoch, 1)
   let sent = 0
   cluster.diskMs = (id) => (id === 2 && cluster.counts.installs > 0 ? 5000 : 1)
@@ -118,7 +99,7 @@ test('a member is silent in an epoch until its snapshot is durable, and its open
 })
 
 test('a read that is open at a rollover sees the writes of the next epoch', () => {
-  const { cluster, a, c, write } = threeHosts({ backlogBytes: 5000 })
+  const { cluster, a, c, write } = startHosts({ backlogBytes: 5000 })
   cluster.delaysMs = (_, to) => [to === 2 ? 300 : 1]
   write(a, 15)
   assert.equal([a.node?.status.epoch, c.node?.status.epoch, a.state.k?.[0]], [1, 0, 15])
@@ -130,7 +111,7 @@ test('a read that is open at a rollover sees the writes of the next epoch', () =
 
 /** Member 2 has just returned, and is an epoch behind. */
 function afterAbsence() {
-  const hosts = threeHosts({ backlogBytes: 5000 })
+  const hosts = startHosts({ backlogBytes: 5000 })
   hosts.c.crash()
   hosts.write(hosts.a, 15)
   hosts.cluster.run(2000)
@@ -163,23 +144,19 @@ test('a member whose disk hangs does not queue one snapshot after another', () =
 })
 
 test('a burst of the largest commands passes links of 20 Mbit/s that deliver in order', () => {
-  const { cluster, a } = threeHosts({ logBytes: 1e9 })
-  const freeMs: number[] = []
-  cluster.delaysMs = (from, to, size) => {
-    const [link, { nowMs }] = [3 * from + to, cluster.time]
-    freeMs[link] = Math.max(freeMs[link] ?? 0, nowMs) + size / 2500
-    return [1 + freeMs[link] - nowMs]
-  }
-  for (let value = 1; value <= 4; value++) a.propose({ key: 'k', value, padding: 'x'.repeat(1_048_000) })
+  const { cluster, a } = startHosts({ logBytes: 1e9 })
+  const freeMs = cluster.limitLinks(2500)
+  cluster.maxMessageBytes = 1_049_000
+  for (let value = 1; value <= 8; value++) a.propose({ key: 'k', value, padding: 'x'.repeat(1_048_000) })
   cluster.run(10)
   assert.ok(freeMs[1]! < cluster.time.nowMs + 500, 'only one command is in flight')
-  cluster.run(8000)
-  assert.is(cluster.applied.size, 4)
+  cluster.run(16_000)
+  assert.is(cluster.applied.size, 8)
 })
 
 test('a member that returns without its disk stops, if its peers can tell', () => {
   for (const backlogBytes of [1e9, 5000]) {
-    const { cluster, a, c, write } = threeHosts({ backlogBytes })
+    const { cluster, a, c, write } = startHosts({ backlogBytes })
     write(a, 15)
     cluster.run(2000)
     c.crash(0)
@@ -230,7 +207,14 @@ test('invalid requests and options get a coded error, and change nothing', () =>
   throws(() => node.read(undefined as never), 'bad_command')
   for (const number of [-1, 0.5, 2, '1', undefined]) throws(() => node.durable(number as never), 'misuse')
   const invalid = { id: 1, cluster: '', engine: Promise.resolve(engine), records: null, clock: () => 0n, random: 1 }
-  for (const [name, value] of Object.entries({ ...invalid, logBytes: 0, backlogBytes: '1', members: 3 }))
+  for (const [name, value] of Object.entries({
+    ...invalid,
+    logBytes: 0,
+    backlogBytes: '1',
+    outageMs: 0,
+    rejoin: true,
+    members: 3,
+  }))
     throws(() => nodeOf(1, { engine, [name]: value }), ['configuration', new RegExp(name)])
   throws(() => new RawNode(undefined as never), 'configuration')
   assert.equal([drain(node), node.status.pending], [[], 0])
@@ -258,7 +242,11 @@ test('an invalid message gets a coded error, and changes nothing', () => {
   const [peer, packet] = [new PacketCodec('test', 3, 1), new PacketCodec('test', 3, 0).decode(heartbeat, 'message')]
   for (const rest of [new Uint8Array(8), encodeMessage({ type: MessageType.notYet, epoch: 0, percent: 0 })])
     throws(() => node.receive(peer.encode(packet, [packet.body, rest])), 'malformed')
-  throws(() => node.receive(peer.encode({ ...packet, kind: PacketKind.snapshot, epoch: 1 }, [packet.body])), 'corrupt')
+  for (const kind of [PacketKind.snapshot, PacketKind.snapshotAsk, PacketKind.rejoinGrant])
+    throws(() => node.receive(peer.encode({ ...packet, kind }, [COMMAND])), 'malformed')
+  node.receive(peer.encode({ ...packet, epoch: 1 }, [packet.body]))
+  const piece = encodePiece({ id: 1, count: 1, index: 0, bytes: packet.body })
+  throws(() => node.receive(peer.encode({ ...packet, kind: PacketKind.snapshot, epoch: 1 }, piece)), 'corrupt')
   assert.equal([drain(node), node.status.hasQuorum], [[], false])
   node.receive(heartbeat)
   assert.ok(node.status.hasQuorum)
@@ -274,6 +262,123 @@ test('a start refuses records that are missing, reordered, corrupt or foreign', 
     throws(() => nodeOf(1, { records }), 'corrupt')
   throws(() => nodeOf(1, { records: [first], cluster: 'x' }), 'foreign_directory')
   throws(() => nodeOf(3, { records: bytesOf(drain(nodeOf(3, { id: 1 })), 'persist') }), 'foreign_directory')
+})
+
+test('an idle node needs few calls, and stays up', () => {
+  const { cluster, a } = startHosts()
+  a.wakeups = 0
+  for (let round = 0; round < 100; round++) {
+    cluster.run(100)
+    assert.ok(a.node?.status.hasQuorum)
+  }
+  assert.ok(a.wakeups <= 100, `${a.wakeups} in 10 s`)
+})
+
+test('the proposals of a turn share an instance, and each gets its own response', () => {
+  const { cluster, a, b } = startHosts()
+  const [before, previous] = [b.log.length, [] as unknown[]]
+  a.pause(() => {
+    for (let value = 1; value <= 100; value++)
+      a.propose({ key: 'k', value }, (state) => previous.push(value - ((state as State).k?.[0] ?? 0)))
+  })
+  cluster.run(500)
+  assert.equal([previous, b.state], [Array(100).fill(1), a.state])
+  assert.ok(Buffer.concat(b.log.slice(before).map(({ bytes }) => bytes)).length < 100 * 50)
+})
+
+test('no message exceeds 64 kB with a full queue of commands, or of reads that every member writes', () => {
+  const { cluster, a, write } = startHosts({}, 7)
+  let [largest, ended] = [0, 0]
+  cluster.maxMessageBytes = Number.POSITIVE_INFINITY
+  cluster.delaysMs = (_, to, { length }) => {
+    largest = Math.max(largest, length)
+    return [to === 0 ? 200 : 1]
+  }
+  for (const host of cluster.hosts.slice(1)) write(host)
+  const padding = 'x'.repeat(100)
+  for (const isRead of [true, false]) {
+    a.pause(() => {
+      for (let value = 100; value < 1100; value++) {
+        if (isRead) a.read('k', () => ended++)
+        else a.propose({ key: 'k', value, padding }, () => ended++)
+      }
+    })
+    cluster.run(1000)
+  }
+  assert.equal([ended, largest <= 64_000], [2000, true])
+})
+
+const ISOLATIONS = {
+  'cut off': (from: number, to: number) => from === 0 || to === 0,
+  mute: (from: number) => from === 0,
+}
+
+for (const [how, isLost] of Object.entries(ISOLATIONS)) {
+  for (const when of ['running', 'paused', 'starting']) {
+    test(`the writes of a member that is ${how} and ${when} do not overwrite newer ones`, () => {
+      const { cluster, a, b, write, outcomes } = startHosts()
+      cluster.delaysMs = (from, to) => (isLost(from, to) ? [] : [1])
+      if (when === 'starting') {
+        a.crash()
+        a.start()
+      }
+      write(a)
+      const failOver = () => {
+        cluster.run(900)
+        write(a)
+        cluster.run(2700)
+        write(b)
+        cluster.run(500)
+        cluster.delaysMs = () => [1]
+      }
+      if (when === 'paused') a.pause(failOver)
+      else failOver()
+      cluster.run(5000)
+      assert.equal([outcomes.sort(), [...cluster.applied]], [['done', 'refused', 'refused'], [3]])
+    })
+  }
+}
+
+test('a withdrawn proposal that the peers have recovered is applied, and not refused', () => {
+  const { cluster, a, write, outcomes } = startHosts()
+  a.propose({ key: 'k', value: 100 }, (result) => outcomes.push(typeof result))
+  cluster.delaysMs = (from, to) => (ISOLATIONS['cut off'](from, to) ? [] : [1])
+  cluster.run(1000)
+  write(a)
+  cluster.run(5000)
+  assert.equal(outcomes, ['refused'])
+  cluster.delaysMs = () => [1]
+  cluster.run(3000)
+  assert.equal([outcomes, [...cluster.applied]], [['refused', 'object'], [100]])
+})
+
+test('a proposal that is held behind a slow snapshot is refused, although others commit', () => {
+  const { cluster, a, b, write, outcomes } = startHosts()
+  cluster.snapshotMs = () => 6000
+  a.node?.compact()
+  write(a, 3)
+  for (let value = 100; value < 104; value++) {
+    a.propose({ key: `k${value}`, value })
+    cluster.run(1000)
+  }
+  write(b)
+  cluster.run(4000)
+  assert.equal([outcomes[0], b.state.k?.[0]], ['refused', 4])
+})
+
+test('a held proposal holds later ones that interfere with it, and neither others nor reads', () => {
+  const { cluster, a, write, outcomes } = startHosts()
+  cluster.snapshotMs = () => 1000
+  a.node?.compact()
+  write(a, 2)
+  a.propose({ key: 'j', other: 'k', value: 3 })
+  a.propose({ key: 'j', value: 4 })
+  a.propose({ key: 'cold', value: 5 })
+  a.read('j', () => outcomes.push('read'))
+  cluster.run(500)
+  assert.equal([[...cluster.applied], outcomes], [[1, 2, 5], ['read']])
+  cluster.run(1000)
+  assert.equal([...cluster.applied], [1, 2, 5, 3, 4])
 })
 
 test.run()

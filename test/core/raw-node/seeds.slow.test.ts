@@ -23,13 +23,14 @@ test('histories are linearizable, with 3 and 5 members and both engines', async 
   }
 })
 
-test('a disk that loses durable records gives a history that is not linearizable', async () => {
-  // In most runs, a member notices the loss first, and stops.
-  for (let seed = FIRST_SEED; seed < FIRST_SEED + 2000; seed++) {
-    const failure = await simulate(seed, true).then(() => '', String)
-    if (failure.includes('not linearizable')) return
-  }
-  assert.unreachable('the checker has rejected no history')
-})
+for (const breach of ['lost records', 'no rejoin'] as const)
+  test(`with ${breach}, a history is not linearizable`, async () => {
+    // In most runs, a member notices the loss first, and stops.
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + 2000; seed++) {
+      const failure = await simulate(seed, breach).then(() => '', String)
+      if (failure.includes('not linearizable')) return
+    }
+    assert.unreachable('the checker has rejected no history')
+  })
 
 test.run()

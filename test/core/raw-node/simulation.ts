@@ -19,6 +19,9 @@ const registers: Model<Access, number, number> = {
   describe: ({ value }, output) => `${value === undefined ? 'read' : `write ${value}`} -> ${output ?? '?'}`,
 }
 
+/** In a crash, a disk loses its last durable records; or a member with an erased disk starts like a new one. */
+export type Breach = 'lost records' | 'no rejoin'
+
 const KEYS = ['a', 'b', 'c', 'd']
 const FAULTS_MS = 8000
 
@@ -29,28 +32,37 @@ const HEALING_MS = 60_000
  * Runs clients against a cluster under the faults that the seed draws, heals it, and throws unless the history is
  * linearizable, every request has ended, and all states are equal. Returns counts of what happened.
  *
- * @param losesRecords in a crash, the disk loses its last durable records
+ * @param breach a duty that the hosts neglect
  */
-export async function simulate(seed: number, losesRecords = false): Promise<Record<string, number>> {
+export async function simulate(seed: number, breach?: Breach): Promise<Record<string, number>> {
   const random = new Random(seed)
   const replicas = seed & 1 ? 3 : 5
   const engineOf = () => (seed & 2 ? loadEngine({ replicas }) : new ReferenceEngine(replicas))
   const limits = { logBytes: random.pick([2000, 20_000, 1e9]), backlogBytes: random.pick([10_000, 40_000, 1e9]) }
-  const cluster = new Cluster(await Promise.all(Array.from({ length: replicas }, engineOf)), limits, random)
+  const engines = await Promise.all(Array.from({ length: replicas }, engineOf))
+  const cluster = new Cluster(engines, { ...limits, outageMs: random.pick([500, 2500]) }, random)
   const { hosts, time, applied } = cluster
   const clients = new Clients(cluster)
-  const faults = new Faults(cluster, losesRecords)
+  const erasures = breach === 'no rejoin' ? 0.01 : random.pick([0, 0.003, 0.01])
+  const faults = new Faults(cluster, breach)
   while (time.nowMs < FAULTS_MS) {
     if (random.chance(0.04)) faults.inject()
     const host = random.pick(hosts)
-    if (host.node !== null && host.node.status.pending < 4) clients.call(host)
+    if (random.chance(erasures)) faults.erase()
+    host.pause(() => {
+      for (let left = random.pick([1, 1, 1, 3]); left > 0; left--)
+        if (host.node !== null && host.node.status.pending < 4) clients.call(host)
+    })
     cluster.run(random.pick([0, 1, 10, 50]))
   }
   faults.heal()
+  settle(cluster)
   // A command without keys follows all others. After the second round, no command of a crashed member is still open.
-  for (let round = 0; round < 2; round++) {
+  for (let round = 0; round < 2; ) {
+    const { failures } = clients
     for (const host of hosts) clients.call(host, 'everything')
     settle(cluster)
+    if (clients.failures === failures) round++
   }
   for (const host of hosts) for (const key of KEYS) clients.read(host, key)
   settle(cluster)
@@ -72,12 +84,13 @@ function settle(cluster: Cluster): void {
   do {
     cluster.run(200)
     assert.ok(cluster.time.nowMs < FAULTS_MS + HEALING_MS, 'every request ends after the faults')
-  } while (cluster.hosts.some(({ node }) => node?.status.pending !== 0))
+  } while (cluster.hosts.some(({ node }) => node?.status.pending !== 0 || node.status.isRejoining))
 }
 
 class Clients {
   readonly history: Operation<Access, number>[] = []
   readonly refused: number[] = []
+  failures = 0
   readonly #random: Random
   /** Orders all calls and responses, also those at the same virtual time. */
   #step = 0
@@ -95,7 +108,7 @@ class Clients {
     const other = kind === 'write' ? key : this.#random.pick(KEYS)
     const value = ++this.#step
     const accesses = other === key ? [{ key, value }] : [{ key, value }, { key: other }]
-    host.propose({ key, value, other }, this.#recorder(host, accesses), kind !== 'everything')
+    host.propose({ key, value, other }, this.#recorder(host, accesses), kind === 'everything' ? null : undefined)
   }
 
   read(host: Host, key: string): void {
@@ -105,6 +118,7 @@ class Clients {
   #recorder(host: Host, accesses: readonly Access[]): (result: State | Outcome) => void {
     const call = { process: host.id, calledAt: ++this.#step }
     return (result) => {
+      if (typeof result === 'string') this.failures++
       for (const input of accesses) {
         if (result === 'unknown') this.history.push({ ...call, input, output: null, returnedAt: Infinity })
         else if (result !== 'refused')
@@ -117,17 +131,18 @@ class Clients {
 
 class Faults {
   readonly #cluster: Cluster
-  readonly #losesRecords: boolean
+  readonly #breach: Breach | undefined
   /** Until when the messages from a member, and those to it, are lost. */
   readonly #muteMs: number[] = []
   readonly #deafMs: number[] = []
 
-  constructor(cluster: Cluster, losesRecords: boolean) {
+  constructor(cluster: Cluster, breach?: Breach) {
     const { random, time } = cluster
     const [loss, networkMs, diskMs] = [random.pick([0, 0.02, 0.15]), random.pick([1, 10, 60]), random.pick([1, 5, 60])]
     const delayMs = (usualMs: number) => random.next() * (random.chance(0.01) ? 1000 : usualMs)
     this.#cluster = cluster
-    this.#losesRecords = losesRecords
+    this.#breach = breach
+    cluster.paddingBytes = random.pick([0, 0, 0, 150_000])
     cluster.delaysMs = (from, to) => {
       if (time.nowMs < Math.max(this.#muteMs[from] ?? 0, this.#deafMs[to] ?? 0) || random.chance(loss)) return []
       return random.chance(0.05) ? [delayMs(networkMs), delayMs(2000)] : [delayMs(networkMs)]
@@ -147,6 +162,16 @@ class Faults {
     if (kind === 'compact') host.node?.compact()
   }
 
+  /** Erases a disk, unless those without a durable record would then not be a minority. */
+  erase(): void {
+    const { random, hosts, time } = this.#cluster
+    const host = random.pick(hosts)
+    const lost = hosts.filter((other) => other === host || (other.rejoin && other.durable === 0))
+    if (2 * lost.length >= hosts.length || this.#breach === 'lost records') return
+    host.erase(this.#breach !== 'no rejoin')
+    time.after(random.pick([0, 100, 700]), () => host.node ?? host.start())
+  }
+
   heal(): void {
     const cluster = this.#cluster
     cluster.delaysMs = () => [cluster.random.next() * 5]
@@ -157,7 +182,7 @@ class Faults {
   #crash(host: Host, ms: number): void {
     const { random, time } = this.#cluster
     if (host.node === null) return
-    host.crash(host.durable + (this.#losesRecords ? -8 : random.pick([0, 0, 1, 3])))
+    host.crash(host.durable + (this.#breach === 'lost records' ? -8 : random.pick([0, 0, 1, 3])))
     time.after(ms, () => host.node ?? host.start())
   }
 }

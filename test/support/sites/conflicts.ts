@@ -73,6 +73,13 @@ const REQUEST_TIMEOUT_MS = 2000
 
 const sum = (values: readonly number[]) => values.reduce((a, b) => a + b, 0)
 
+/** Returns the latency of each site with a leader at the best one. */
+export function idealLeaderMs(roundTripMs: readonly (readonly number[])[]): number[] {
+  return roundTripMs
+    .map((row) => row.map((ms) => ms + ([...row].sort((a, b) => a - b)[row.length >> 1] as number)))
+    .reduce((best, row) => (sum(row) < sum(best) ? row : best))
+}
+
 /** Runs a workload. Returns a function that compares the requests sent in an interval, in ms after the start. */
 export async function compareWithLeader(
   roundTripMs: readonly (readonly number[])[],
@@ -87,9 +94,7 @@ export async function compareWithLeader(
   }
   const machine = () => new KeyValueMachine()
   await withPausableCluster(machine, REQUEST_TIMEOUT_MS, (cluster) => run(new Load(cluster)), { roundTripMs })
-  const leaderMs = roundTripMs
-    .map((row) => row.map((ms) => ms + ([...row].sort((a, b) => a - b)[row.length >> 1] as number)))
-    .reduce((best, row) => (sum(row) < sum(best) ? row : best))
+  const leaderMs = idealLeaderMs(roundTripMs)
   return (fromMs, toMs = workload.durationMs) => {
     const sent = requests.filter(({ sentMs }) => sentMs >= startMs + fromMs && sentMs < startMs + toMs)
     const sites = leaderMs.map((idealMs, at) => {
