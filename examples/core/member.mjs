@@ -3,18 +3,22 @@
 //   node examples/core/member.mjs ID [FIRST_PORT] [DIRECTORY]      (once each for the IDs 0, 1 and 2)
 //   curl -X PUT -d hello http://127.0.0.1:7201/greeting
 //   curl http://127.0.0.1:7202/greeting
+//
+// Each member stores its log in DIRECTORY/ID. If that is lost or corrupt, delete it, and start with --rejoin.
 import { once } from 'node:events'
 import { createServer as createHttpServer } from 'node:http'
 import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { parseArgs } from 'node:util'
 import { loadEngine, RawNode } from 'epaxos/core'
 import { open } from 'lmdb'
 
 const MEMBERS = 3
 const HOST = '127.0.0.1'
-const id = Number(process.argv[2])
-const [firstPort = 7201, directory = 'data/core'] = process.argv.slice(3)
+const { positionals, values: flags } = parseArgs({ allowPositionals: true, options: { rejoin: { type: 'boolean' } } })
+const id = Number(positionals[0])
+const [firstPort = 7201, directory = 'data/core'] = positionals.slice(1)
 const httpPort = Number(firstPort) + id
 const peerPort = (member) => Number(firstPort) + MEMBERS + member
 
@@ -26,12 +30,13 @@ const engine = await loadEngine({ replicas: MEMBERS })
 await once(createServer(accept).listen(peerPort(id), HOST), 'listening')
 
 // Without overlappingSync, a write is durable when its promise resolves.
-const log = open({ path: join(directory, `${id}.mdb`), encoding: 'binary', overlappingSync: false })
+const log = open({ path: join(directory, `${id}`, 'log.mdb'), encoding: 'binary', overlappingSync: false })
 const node = new RawNode({
   cluster: 'example',
   id,
   engine,
   records: log.getRange().map(({ value }) => value),
+  rejoin: flags.rejoin,
   clock: () => performance.now(),
   logBytes: 1 << 20,
   backlogBytes: 2 << 20,
@@ -78,15 +83,18 @@ function respond(request, status, body) {
 
 // All input of one iteration of the event loop shares its record and its messages.
 let isAwake = false
+let timer
 function wake() {
   if (isAwake) return
   isAwake = true
   setImmediate(() => {
     isAwake = false
     for (const effect of node.effects()) handle(effect)
+    clearTimeout(timer)
+    timer = setTimeout(wake, Math.max(1, Math.ceil(node.status.dueMs - performance.now())))
   })
 }
-setInterval(wake, 10)
+wake()
 
 function send(to, bytes) {
   if (!sockets.has(to)) {

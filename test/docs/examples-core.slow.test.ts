@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { statSync } from 'node:fs'
+import { rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -43,8 +43,10 @@ async function kill(child: ChildProcess): Promise<void> {
 async function startMembers(folder: string) {
   const port = await reservePortRange(6)
   const members: ChildProcess[] = []
+  /** The flags of the next starts. */
+  const flags: string[] = []
   const up = async (id: number) => {
-    members[id] = await start('member.mjs', id, port, folder)
+    members[id] = await start('member.mjs', id, port, folder, ...flags)
   }
   /** Returns the body of a successful response, and otherwise null. */
   const call = (id: number, key: string, body?: string) =>
@@ -52,12 +54,12 @@ async function startMembers(folder: string) {
       .then((response) => response.text().then((text) => (response.ok ? text : null)))
       .catch(() => null)
   await Promise.all(IDS.map(up))
-  return { members, up, call }
+  return { members, flags, up, call }
 }
 
-test('member.mjs keeps every acknowledged write through kill -9 of each member, and of all', () =>
+test('member.mjs loses no write through kill -9 of each member and of all, and the loss of each disk', () =>
   withFolder(async (folder) => {
-    const { members, up, call } = await startMembers(folder)
+    const { members, flags, up, call } = await startMembers(folder)
     const padded = (key: string) => key.padEnd(8000, '.')
     const acknowledged: string[] = []
     let sent = 0
@@ -76,6 +78,14 @@ test('member.mjs keeps every acknowledged write through kill -9 of each member, 
       if (ids.length === 1) await writing
       await Promise.all([...ids.map(up), writing])
     }
+    flags.push('--rejoin')
+    for (const id of IDS) {
+      const writing = write(20)
+      await kill(members[id]!)
+      rmSync(join(folder, `${id}`), { recursive: true })
+      await Promise.all([up(id), writing])
+      while (!(await call(id, ''))?.includes('"isRejoining":false')) await write(10)
+    }
     for (const key of acknowledged) for (const id of IDS) assert.ok((await call(id, key)) === padded(key), key)
     await Promise.all(members.map(kill))
   }))
@@ -92,7 +102,7 @@ test('the log and the memory of member.mjs stay bounded while a member is down, 
     for (const id of [0, 1]) {
       members[id]!.send('measure')
       const [memoryBytes] = await once(members[id]!, 'message')
-      const { size } = statSync(join(folder, `${id}.mdb`))
+      const { size } = statSync(join(folder, `${id}`, 'log.mdb'))
       console.log(
         `after ${mib} MiB, member ${id} has ${memoryBytes >> 20} MiB of memory and a log of ${size >> 20} MiB`,
       )
