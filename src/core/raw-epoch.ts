@@ -253,7 +253,7 @@ export class RawEpoch {
         let index = 0
         for (const command of splitCommands(batch)) emit({ type: 'apply', command, request: requests[index++] ?? null })
         closes ||= index === 0
-        // Nobody could enter the next epoch before this instance was proposed (protocol.md §11, Rejoin).
+        // No member could enter the next epoch before this instance was proposed (protocol.md §11, Rejoin).
         if (row === id && slot === this.#rollover.slot)
           for (const [member, start] of this.#rollover.rejoiners) grant(member, start)
       }

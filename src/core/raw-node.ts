@@ -63,6 +63,7 @@ export class RawNode {
   /** Identifies this start. */
   readonly #start = uniqueNumber()
   readonly #startMs: number
+  /** The time of the last turn, and of the next check for an outage. */
   #turnMs = 0
   #outageCheckMs = 0
   readonly #queue: Queue = { reads: [], proposals: [] }
@@ -84,7 +85,7 @@ export class RawNode {
   #logBytesLeft = 0
   /** The progress of the next snapshot: its effect is due, emitted, or taken by the host. */
   #snapshotStep: 'none' | 'due' | 'emitted' | 'taken' = 'none'
-  /** The peers in earlier epochs that wait for a snapshot, and the one from which they pull. */
+  /** The peers in earlier epochs that wait for a snapshot, and the snapshot that they pull. */
   readonly #receivers = new Set<number>()
   #offer: Offer | null = null
   /** Null unless a peer is in a later epoch. */

@@ -75,6 +75,7 @@ test('a refusal is logged once, however often the peer is dialled', async () => 
     logger: loggerTo(ofLearner),
   })
   await learner.start()
+  assert.equal(ofLearner.splice(0), ['memory limit of this replica set'])
   const [{ refused, admit }] = started as [TransportHandlers]
   for (let i = 0; i < 3; i++) refused(0, 'unknown', CLUSTER)
   assert.equal(ofLearner, ['connection refused by peer'])
