@@ -93,12 +93,13 @@ export class TimeHold implements TurnPart {
   }
 
   poll(nowMs: number): void {
-    if (this.#sinceMs === null || this.#mayWait(nowMs)) return
+    if (this.#sinceMs === null) return
     const { time, notReady, arm } = this.#options
     if (time.now() !== null) this.#sinceMs = null
+    else if (this.#mayWait(nowMs)) return
     if (this.#held.length === 0) return
     const reason = notReady()
-    if (reason === null) this.#release()
+    if (reason === null) this.#release(nowMs)
     else this.abandon(ErrorCode.notReady, reason)
     arm()
   }
@@ -108,11 +109,18 @@ export class TimeHold implements TurnPart {
     for (const { respond } of this.#take()) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
   }
 
-  #release(): void {
+  #release(nowMs: number): void {
+    const { time, clock } = this.#options
     for (const { group, respond, submit, sinceMs } of this.#take()) {
       try {
-        if (this.#options.time.now() === null) throw unknownTime()
-        submit(group, sinceMs)
+        if (time.now() !== null) {
+          submit(group, sinceMs)
+          continue
+        }
+        // If the process was paused since the first of these requests, the time is being measured again.
+        this.#sinceMs ??= clock.now()
+        if (!this.#mayWait(nowMs)) throw unknownTime()
+        this.hold(group, respond, submit)
       } catch (error) {
         respond(refusalBy(error))
       }

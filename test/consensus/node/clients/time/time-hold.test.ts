@@ -1,0 +1,53 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
+import { MAX_HOLD_MS, TimeHold } from '../../../../../src/consensus/node/clients/time/time-hold.ts'
+import { KeyValueStore } from '../../../../../src/embedded/key-value-store.ts'
+import { dataCommand } from '../../../../../src/store/encoding/data-command.ts'
+
+const test = suite('requests that wait for the agreed time')
+
+/** Holds three requests. The time becomes known, and the process is paused while it submits the first. */
+function pausedDuringRelease() {
+  const state = { nowMs: 0, isKnown: false, events: [] as string[] }
+  const hold = new TimeHold({
+    machine: new KeyValueStore(),
+    clock: { now: () => state.nowMs, wall: () => 1e12 } as never,
+    time: {
+      now: () => (state.isKnown ? 1e12 : null),
+      get isBeingMeasured() {
+        return !state.isKnown
+      },
+    },
+    notReady: () => null,
+    arm: () => {},
+    requestTimeoutMs: 2000,
+  })
+  for (const name of ['a', 'b', 'c']) {
+    const group = encodeGroup([dataCommand('expire', [name], ['1'])])
+    const submit = () => {
+      if (state.events.push(name) === 1) Object.assign(state, { nowMs: 1700, isKnown: false })
+    }
+    assert.ok(hold.mustHold(group))
+    hold.hold(group, ({ outcome }) => state.events.push(`${name} ${outcome}`), submit)
+  }
+  state.isKnown = true
+  hold.poll(0)
+  assert.equal(state.events, ['a'])
+  return { hold, state }
+}
+
+test('a pause during their release makes the others wait again, in order', () => {
+  const { hold, state } = pausedDuringRelease()
+  state.isKnown = true
+  hold.poll(state.nowMs)
+  assert.equal(state.events, ['a', 'b', 'c'])
+})
+
+test('that wait is bounded like the first', () => {
+  const { hold, state } = pausedDuringRelease()
+  hold.poll(state.nowMs + MAX_HOLD_MS)
+  assert.equal(state.events, ['a', 'b refused', 'c refused'])
+})
+
+test.run()
