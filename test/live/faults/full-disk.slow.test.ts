@@ -156,8 +156,17 @@ async function filesTakeAllInodes(cluster: LiveCluster): Promise<void> {
   await cluster.converged()
 }
 
+/** A backlog of an eighth of the small disk causes a rollover. No other reason may keep replica 0 from writing. */
+async function putAcrossRollover(cluster: LiveCluster, value: string): Promise<void> {
+  const { status, code } = await put(cluster.url(0), value)
+  if (status === 204) return
+  assert.is(code, 'not_ready')
+  await until('the next epoch serves', async () => (await put(cluster.url(0), value)).status === 204)
+  assert.ok((await cluster.status(0)).epoch > 0)
+}
+
 async function isFilledAtOnce(cluster: LiveCluster): Promise<void> {
-  const [url, other] = [cluster.url(FULL), cluster.url(0)]
+  const url = cluster.url(FULL)
   const pid = cluster.pid(FULL)
   const ballast = ballastOf(cluster, FULL)
   const file = openSync(ballast, 'w')
@@ -169,7 +178,7 @@ async function isFilledAtOnce(cluster: LiveCluster): Promise<void> {
   // Fill the disk faster than the replica checks it. Its journal has some preallocated space.
   for (let n = 0; n < 40; n++) {
     throws(take, /ENOSPC/)
-    assert.is((await put(other, 'x'.repeat(CHUNK_BYTES))).status, 204)
+    await putAcrossRollover(cluster, 'x'.repeat(CHUNK_BYTES))
   }
   closeSync(file)
   await until('it stops participating', async () => (await reason(url)) === 'the disk is full')
