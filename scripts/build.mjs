@@ -4,24 +4,12 @@
  * partial build. Progress goes to stderr, because `npm pack --json` uses stdout.
  */
 import { spawnSync } from 'node:child_process'
-import {
-  chmodSync,
-  cpSync,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { build } from 'esbuild'
 import { hashOf } from './hash.mjs'
 import { livePage } from './live-page.mjs'
 import { playgroundPage } from './playground/page.mjs'
-import { requiredPackages } from './required-packages.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const dist = join(root, 'dist')
@@ -31,7 +19,7 @@ const PROGRAM = ['cli', 'pages']
 
 const SOURCES = [
   ...['src', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json'],
-  ...['scripts/build.mjs', 'scripts/required-packages.mjs', 'scripts/live-page.mjs', 'scripts/playground'],
+  ...['scripts/build.mjs', 'scripts/bundle-program.mjs', 'scripts/live-page.mjs', 'scripts/playground'],
 ]
 
 const engine = join(root, 'src/core/engine/generated/engine-wasm.ts')
@@ -73,10 +61,12 @@ async function told(name, make) {
 
 async function buildProgram(folder) {
   for (const name of PROGRAM) rmSync(join(folder, name), { recursive: true, force: true })
+  // Loading the bundler would delay every start that has nothing to build.
+  const { bundleProgram } = await import('./bundle-program.mjs')
   const [live, playground] = await Promise.all([
     livePage(root),
     playgroundPage(root),
-    bundleProgram(join(folder, 'cli')),
+    bundleProgram(root, join(folder, 'cli')),
   ])
   mkdirSync(join(folder, 'pages'))
   writeFileSync(join(folder, 'pages/live.html'), live)
@@ -115,22 +105,4 @@ function run(...args) {
   const { status, error } = spawnSync(process.execPath, args, { cwd: root, stdio: ['ignore', 2, 2] })
   if (error) throw error
   if (status !== 0) throw new Error(`${args.join(' ')} failed`)
-}
-
-/**
- * Bundles the command into a few files, which load packages with `require`. A replica then starts in three fifths of
- * the CPU time that it needs with 200 files.
- */
-async function bundleProgram(outdir) {
-  await build({
-    entryPoints: [join(root, 'src/cli/main.ts')],
-    outdir,
-    bundle: true,
-    splitting: true,
-    format: 'esm',
-    platform: 'node',
-    target: 'node20',
-    plugins: [requiredPackages],
-  })
-  chmodSync(join(outdir, 'main.js'), 0o755)
 }

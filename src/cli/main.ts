@@ -23,11 +23,17 @@ const [, , name = ''] = process.argv
 const exitBeforeStart = EXIT_BEFORE_START.get(name)
 if (exitBeforeStart !== undefined) catchSignals(exitBeforeStart, name === 'replica')
 const descriptors = descriptorLimit()
-try {
+// A command whose event loop runs empty before it has returned must not appear to have succeeded.
+process.exitCode = 1
+run().catch(reportScarcity)
+
+async function run(): Promise<void> {
   // Loaded late: signals are caught by now, and a failure to load the program is reported.
   const { main } = await import('./program.ts')
   process.exitCode = await main(process.argv.slice(2))
-} catch (error) {
+}
+
+function reportScarcity(error: unknown): void {
   const [what = ''] = (error as Error).message.split('\n')
   const isScarce = descriptors < DESCRIPTORS_TO_LOAD || SCARCE.has((error as NodeJS.ErrnoException).code ?? '')
   if (!isScarce) throw error
