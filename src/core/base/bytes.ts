@@ -49,10 +49,13 @@ export function writeU64(bytes: Uint8Array, at: number, value: number): void {
 
 /** For fewer bytes than this a loop is faster than `TypedArray.prototype.set` with its temporary view. */
 const SMALL_COPY = 64
+/** A whole array needs no view, so there the loop is faster only up to this length. */
+const SMALL_ARRAY = 12
 
 /** Copies `source[start, end)` to `target` from `at` on. */
 export function copyBytes(source: Uint8Array, start: number, end: number, target: Uint8Array, at: number): void {
-  if (end - start > SMALL_COPY) target.set(source.subarray(start, end), at)
+  if (start === 0 && end > SMALL_ARRAY && end === source.length) target.set(source, at)
+  else if (end - start > SMALL_COPY) target.set(source.subarray(start, end), at)
   else for (let i = start; i < end; i++) target[at + i - start] = source[i] as number
 }
 

@@ -27,6 +27,11 @@ export const LIST: number = TYPES.indexOf('list')
 /** The trees of a collection, by their index in its type. Those that are missing are empty. */
 export type Trees = (BTree | undefined)[]
 
+/** Most collections have one tree or two. An empty array would grow to 17 slots for the first. */
+export function noTrees(): Trees {
+  return [undefined, undefined]
+}
+
 const IS_LARGE = 0x80
 const SUM_AT = 2
 const SIZE_AT = 10
@@ -95,11 +100,10 @@ function writeU48(bytes: Uint8Array, at: number, value: number): void {
 
 /** Reads the trees of a small collection into the scratch memory. */
 export function readInlineTrees(value: Uint8Array, start: number, end: number): Trees {
-  const trees: Trees = []
-  for (let at = extraEnd(value, start); at < end; ) {
+  const trees = noTrees()
+  for (let at = extraEnd(value, start), index = 0; at < end; index++) {
     const count = value[at] as number
     if (count === 0) {
-      trees.push(undefined)
       at++
       continue
     }
@@ -108,10 +112,17 @@ export function readInlineTrees(value: Uint8Array, start: number, end: number): 
     const tree = BTree.inline(value[start] !== LIST, value, first, last, count)
     tree.root.lo = readU32(value, at + 3) | 0
     tree.root.hi = readU32(value, at + 7) | 0
-    trees.push(tree)
+    trees[index] = tree
     at = last
   }
   return trees
+}
+
+/** The packed entries of a hash that has at most so many fields, is small, and has no TTLs; otherwise null. */
+export function fewFields(value: Uint8Array, start: number, maxCount: number): Span | null {
+  const tree = start + HEADER_BYTES
+  if (value[start] !== HASH || value[start + 1] !== 0 || (value[tree] as number) > maxCount) return null
+  return { bytes: value, start: tree + TREE_HEADER_BYTES, end: tree + TREE_HEADER_BYTES + readU16(value, tree + 1) }
 }
 
 /** Encodes a collection in the scratch memory. If it is large, the caller must {@link setId}. */
@@ -187,9 +198,9 @@ export function nextExpiryIn(value: Uint8Array, start: number): number {
 
 export const TIME_BYTES = 8
 
-/** Encodes a time big-endian, so that the bytes have the order of the numbers. */
-export function timeBytes(timeMs: number): Uint8Array {
-  const bytes = new Uint8Array(TIME_BYTES)
+/** Encodes a time big-endian, so that the bytes have the order of the numbers. Any further bytes are zeros. */
+export function timeBytes(timeMs: number, length = TIME_BYTES): Uint8Array {
+  const bytes = new Uint8Array(length)
   writeU32(bytes, 0, swapped(Math.floor(timeMs / 2 ** 32)))
   writeU32(bytes, 4, swapped(timeMs % 2 ** 32))
   return bytes

@@ -11,6 +11,7 @@ import {
   isLarge,
   LIST,
   logicalSize,
+  noTrees,
   readInlineTrees,
   setId,
   type Trees,
@@ -91,7 +92,7 @@ export class Collection {
 
   /** Creates an empty collection, which no key has before {@link save}. */
   static make(keyspace: Keyspace, key: Uint8Array, type: TypeName): Collection {
-    return new Collection(keyspace, key, TYPES.indexOf(type), NOTHING, [], NO_ID)
+    return new Collection(keyspace, key, TYPES.indexOf(type), NOTHING, noTrees(), NO_ID)
   }
 
   get type(): TypeName {
@@ -106,7 +107,7 @@ export class Collection {
 
   tree(index: number): Tree {
     if (index === 0) return this.elements
-    this.#others ??= []
+    this.#others ??= [undefined, undefined]
     this.#others[index] ??= this.#open(index)
     return this.#others[index]
   }

@@ -77,8 +77,8 @@ export class CommandContext extends Arguments {
   }
 
   /** The collection at a key; null if there is no such key. Throws a {@link ReplyError} if it has another type. */
-  find(key: Uint8Array | undefined, type: TypeName): Collection | null {
-    const found = this.look(key as Uint8Array)
+  find(key: Uint8Array | undefined, type: TypeName, record?: number): Collection | null {
+    const found = this.look(key as Uint8Array, record)
     if (found === null) return null
     if (found instanceof Uint8Array || found.type !== type) throw new ReplyError(WRONG_TYPE)
     return found
@@ -135,11 +135,13 @@ export class CommandContext extends Arguments {
     return found
   }
 
-  /** Returns the collection at a key, or a view of its string; null if there is no such key. */
-  look(key: Uint8Array): Collection | Uint8Array | null {
+  /**
+   * Returns the collection at a key, or a view of its string; null if there is no such key.
+   * @param record the result of `Keyspace.find`, if the caller has it already
+   */
+  look(key: Uint8Array, record: number = this.#keyspace.find(key, 0, key.length)): Collection | Uint8Array | null {
     const keyspace = this.#keyspace
     const { records } = keyspace
-    const record = keyspace.find(key, 0, key.length)
     if (record < 0) return null
     if (!records.isCollection(record)) {
       return records.bytes(record).subarray(records.valueStart(record), records.valueEnd(record))

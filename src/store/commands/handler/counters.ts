@@ -138,12 +138,18 @@ export function addInteger(
 ): { readonly value: number | bigint } | typeof ResultOutcome.notCounter | typeof ResultOutcome.overflow {
   const present = integerAt(keyspace, key.entry)
   if (present === null) return ResultOutcome.notCounter
-  // Two numbers of at most 15 digits have an exact sum.
-  const value =
-    typeof present === 'number' && typeof step === 'number' ? present + step : BigInt(present) + BigInt(step)
-  if (typeof value === 'bigint' && value !== BigInt.asIntN(64, value)) return ResultOutcome.overflow
+  const value = addIntegers(present, step)
+  if (value === null) return ResultOutcome.overflow
   replaceValue(keyspace, key, fromLatin1(String(value)))
   return { value }
+}
+
+/** The sum of two results of `parseInteger`; null if it exceeds 64 bits. */
+export function addIntegers(a: number | bigint, b: number | bigint): number | bigint | null {
+  // Two numbers of at most 15 digits have an exact sum.
+  if (typeof a === 'number' && typeof b === 'number') return a + b
+  const sum = BigInt(a) + BigInt(b)
+  return sum === BigInt.asIntN(64, sum) ? sum : null
 }
 
 /** Sets the value of a key, and keeps its TTL. */

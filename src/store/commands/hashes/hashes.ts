@@ -1,13 +1,15 @@
 import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
-import { allocateRanks, sortRanks } from '../../base/scratch.ts'
+import { allocateRanks, compareMetered, sortRanks } from '../../base/scratch.ts'
+import type { Span } from '../../base/spans.ts'
 import type { Collection } from '../../keyspace/collection.ts'
-import { expiredUntil } from '../../keyspace/collection-root.ts'
-import { type Entry, entryOf } from '../../tree/entries.ts'
+import { expiredUntil, fewFields } from '../../keyspace/collection-root.ts'
+import { Entry, entryOf } from '../../tree/entries.ts'
+import { parseInteger } from '../handler/arguments.ts'
 import { type CommandContext, NO_FLOAT, ReplyError, SYNTAX } from '../handler/command-context.ts'
-import { addDecimals, INFINITE, MAX_NUMBER_LENGTH } from '../handler/counters.ts'
+import { addDecimals, addIntegers, INFINITE, MAX_NUMBER_LENGTH } from '../handler/counters.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { reads, writes } from '../handler/key-specs.ts'
-import { entriesAt, memberKey, randomRanks, scan, writeMember } from '../handler/members.ts'
+import { entriesAt, HASH_BYTES, memberKey, randomRanks, scan, writeMember } from '../handler/members.ts'
 import {
   expiryOf,
   fieldExpiry,
@@ -22,7 +24,10 @@ import {
   setFieldExpiry,
 } from './field-ttls.ts'
 
-const INTEGER = /^(0|-?[1-9]\d{0,18})$/
+/** A hash with at most this many fields is searched linearly. */
+const FEW_FIELDS = 16
+
+const ZERO = fromLatin1('0')
 
 /** The commands on hashes. The first tree of a hash maps the member key of each field to its value. */
 export const HASHES: Declarations = {
@@ -56,15 +61,14 @@ export const HASHES: Declarations = {
   hget: {
     spec: [3, reads(1), 'readonly fast'],
     help: ['key field', 'Returns the value of a field.'],
-    run: (context) => writeValue(context, context.find(context.keys[0], 'hash'), context.args[0]),
+    run: writeValues,
   },
   hmget: {
     spec: [-3, reads(1), 'readonly fast'],
     help: ['key field [field …]', 'Returns the values of several fields.'],
     run: (context) => {
-      const hash = context.find(context.keys[0], 'hash')
       context.out.array(context.args.length)
-      for (const field of context.args) writeValue(context, hash, field)
+      writeValues(context)
     },
   },
   hdel: {
@@ -130,11 +134,12 @@ export const HASHES: Declarations = {
     spec: [4, writes(1), 'write denyoom fast'],
     help: ['key field increment', 'Increments a field by an integer.'],
     run: (context) => {
-      const step = context.integer(1)
-      change(context, (text) => {
-        if (!INTEGER.test(text)) throw new ReplyError('ERR hash value is not an integer')
-        const sum = BigInt(text) + step
-        if (sum !== BigInt.asIntN(64, sum)) throw new ReplyError('ERR increment or decrement would overflow')
+      const step = context.exact(1)
+      change(context, (value) => {
+        const present = parseInteger(value)
+        if (present === null) throw new ReplyError('ERR hash value is not an integer')
+        const sum = addIntegers(present, step)
+        if (sum === null) throw new ReplyError('ERR increment or decrement would overflow')
         context.out.integer(sum)
         return String(sum)
       })
@@ -147,8 +152,8 @@ export const HASHES: Declarations = {
       const step = context.text(1)
       if (/inf/i.test(step)) throw new ReplyError('ERR value is NaN or Infinity')
       if (addDecimals(step, '0') === null) throw new ReplyError(NO_FLOAT)
-      change(context, (text) => {
-        const sum = addDecimals(text, step)
+      change(context, (value) => {
+        const sum = addDecimals(latin1(value, 0, Math.min(value.length, MAX_NUMBER_LENGTH + 1)), step)
         if (sum === null) throw new ReplyError('ERR hash value is not a float')
         if (sum === INFINITE) throw new ReplyError('ERR increment would produce NaN or Infinity')
         context.out.text(sum)
@@ -262,6 +267,31 @@ function liveEntries(hash: Collection | null): Iterable<Entry> {
   return entriesAt(hash.elements, sortRanks(liveRanks(hash, numbers)))
 }
 
+/** Writes the values of the fields in the arguments. Searching a few fields in place avoids building a tree. */
+function writeValues(context: CommandContext): void {
+  const { keyspace, args } = context
+  const { records } = keyspace
+  const key = context.keys[0] as Uint8Array
+  const record = keyspace.find(key, 0, key.length)
+  const isCollection = record >= 0 && records.isCollection(record)
+  const fields = isCollection ? fewFields(records.bytes(record), records.valueStart(record), FEW_FIELDS) : null
+  if (fields === null) {
+    const hash = context.find(key, 'hash', record)
+    for (const field of args) writeValue(context, hash, field)
+  } else for (const field of args) writePackedValue(context, fields, field)
+}
+
+function writePackedValue({ out }: CommandContext, { bytes, start, end }: Span, field: Uint8Array): void {
+  const entry = new Entry()
+  for (let at = start; at < end; at = entry.end) {
+    entry.read(bytes, at, true)
+    if (compareMetered(bytes, entry.keyStart + HASH_BYTES, entry.keyEnd, field, 0, field.length) === 0) {
+      return out.bytes(bytes, entry.valueStart, entry.end)
+    }
+  }
+  out.nothing()
+}
+
 function writeValue({ out }: CommandContext, hash: Collection | null, field: Uint8Array | undefined): void {
   const value = fieldOf(hash, field)
   if (value === null) out.nothing()
@@ -296,12 +326,10 @@ function setAll(context: CommandContext, name: string): number {
 }
 
 /** Replaces the value of the field in the first argument. A missing field counts as 0. */
-function change(context: CommandContext, next: (text: string) => string): void {
+function change(context: CommandContext, next: (value: Uint8Array) => string): void {
   const hash = context.open(context.keys[0], 'hash')
   const field = context.args[0] as Uint8Array
-  const value = fieldOf(hash, field)
-  const text = value === null ? '0' : latin1(value.subarray(0, MAX_NUMBER_LENGTH + 1))
-  put(hash, field, fromLatin1(next(text)), true)
+  put(hash, field, fromLatin1(next(fieldOf(hash, field) ?? ZERO)), true)
   hash.save()
 }
 

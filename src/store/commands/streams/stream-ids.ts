@@ -1,6 +1,6 @@
 import { compareBytes, copyBytes } from '../../../core/base/bytes.ts'
 import { meter } from '../../base/meter.ts'
-import { timeBytes } from '../../keyspace/collection-root.ts'
+import { timeAt, timeBytes } from '../../keyspace/collection-root.ts'
 import type { Entry } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError } from '../handler/command-context.ts'
 
@@ -111,9 +111,8 @@ export function newId(context: CommandContext, text: string, last: Id): Id {
   const smaller = 'ERR The ID specified in XADD is equal or smaller than the target stream top item'
   const isNew = (id: Id) => compareIds(id, last) > 0
   if (text === '*') {
-    const now = new Uint8Array(ID_BYTES)
-    copyBytes(timeBytes(context.nowMs), 0, HALF, now, 0)
-    const next = isNew(now) ? now : neighbour(last)
+    meter.spend(COMPARE_WORK)
+    const next = context.nowMs > timeAt(last) ? timeBytes(context.nowMs, ID_BYTES) : neighbour(last)
     if (next === null)
       throw new ReplyError('ERR The stream has exhausted the last possible ID, unable to add more items')
     return next
