@@ -88,7 +88,7 @@ const LAYERS = {
   'store/commands': storePart('base', 'encoding', 'tree', 'keyspace', 'users', 'json'),
   'store/scripting': storePart('base', 'encoding', 'keyspace', 'commands'),
   'store/scripting/lua': [
-    within('store', 'base/meter.ts', 'commands/handler/scores.ts', 'scripting/script-texts.ts'),
+    within('store', 'base/meter.ts', 'base/spans.ts', 'commands/handler/scores.ts', 'scripting/script-texts.ts'),
     NODE,
   ],
   'store/key-value': storePart('base', 'encoding', 'keyspace', 'users', 'json', 'commands', 'scripting'),

@@ -34,7 +34,7 @@ const COMPILER_FLAGS = words(`--target=wasm32-wasi -mcpu=mvp -msign-ext -mnontra
 const EXPORTS = words(`luaL_newstate luaL_openlibs luaL_loadbuffer luaL_error luaL_argerror luaL_checknumber
   luaL_checklstring lua_pcall lua_error lua_settop lua_insert lua_tolstring lua_checkstack lua_pushlstring
   lua_createtable lua_isnumber lua_next lua_rawget lua_rawgeti lua_rawset lua_rawseti malloc free checkInteger
-  pushHostFunction`)
+  mayHaveFields pushHostFunction`)
 
 /** The symbols whose addresses the host needs. The memory holds the static data, the C stack and the heap, in order. */
 const ADDRESSES = {
@@ -46,6 +46,9 @@ const ADDRESSES = {
 
 const LINKER_FLAGS = [
   ...['--no-entry', '--fatal-warnings', '-z', `stack-size=${384 << 10}`, `--initial-memory=${16 << 20}`],
+  // Without this export, the linker wraps every other one in the start and exit code of the C library. The host
+  // need not call it: the parts of the library that are linked have no constructors.
+  '--export=__wasm_call_ctors',
   ...['--strip-debug', '--keep-section=name'],
   ...['pow', 'memcpy', 'memcmp', 'strcoll'].map((name) => `--wrap=${name}`),
   ...[...EXPORTS, ...Object.values(ADDRESSES)].map((name) => `--export=${name}`),

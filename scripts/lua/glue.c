@@ -34,6 +34,11 @@ int checkInteger(lua_State *L, int index) {
   return luaL_checkint(L, index);
 }
 
+// Returns 0 if a table has no hash part, or only one node there, which is empty.
+int mayHaveFields(const TValue *table) {
+  return hvalue(table)->lsizenode > 0 || !ttisnil(&hvalue(table)->node->i_val);
+}
+
 // The host passes short strings through this buffer.
 char transfer[4096];
 

@@ -8,8 +8,9 @@ import { MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import { shownKey } from '../../store/encoding/databases.ts'
 import { Mark, type RespVersion, RespWriter } from '../../store/encoding/resp-writer.ts'
 import { ALL_ROLES } from '../../store/encoding/roles.ts'
+import type { SentScript } from '../../store/encoding/script-command.ts'
 import { MAY_RUN } from '../../store/scripting/lua/prelude.ts'
-import type { FoundScript, ScriptResult, ScriptRunner } from '../../store/scripting/script.ts'
+import type { ScriptResult, ScriptRunner, Source } from '../../store/scripting/script.ts'
 import { READ_ONLY, type ScriptCalls } from '../../store/scripting/script-calls.ts'
 import { TABLE } from './commands/index.ts'
 import { checkMessage } from './commands/pubsub.ts'
@@ -32,11 +33,11 @@ export class RedisScripts implements ScriptRunner {
     return createHash('sha1').update(text).digest()
   }
 
-  run(script: FoundScript, calls: ScriptCalls): ScriptResult {
+  run(script: SentScript, calls: ScriptCalls, { text, name }: Source): ScriptResult {
     const run: Run = { script, calls, messages: [] }
     const { reply, isAborted } = lua().run({
-      text: script.text,
-      name: script.name,
+      text,
+      name,
       keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
       args: script.args,
       seed: script.seed,
@@ -49,7 +50,7 @@ export class RedisScripts implements ScriptRunner {
 
 /** One run of a script. */
 interface Run {
-  readonly script: FoundScript
+  readonly script: SentScript
   readonly calls: ScriptCalls
   /** The published messages. Every replica runs the script, but only the client's replica sends them. */
   readonly messages: ScriptMessage[]

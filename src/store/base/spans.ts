@@ -7,13 +7,39 @@ export interface Span {
   readonly end: number
 }
 
+/** The number of views that a {@link Views} keeps, as a power of two. */
+const VIEW_BITS = 9
+
+/**
+ * Returns views of one buffer, and reuses them. A view takes about 100 bytes of the heap, and a buffer that each
+ * command fills from its start is asked for the same ranges again and again.
+ */
+export class Views {
+  readonly #buffer: ArrayBufferLike
+  readonly #views: (Uint8Array | undefined)[] = new Array(1 << VIEW_BITS)
+  readonly #starts: number[] = new Array(1 << VIEW_BITS)
+
+  constructor(buffer: ArrayBufferLike) {
+    this.#buffer = buffer
+  }
+
+  of(start: number, length: number): Uint8Array {
+    const slot = Math.imul(start ^ (length << 20), 0x9e3779b1) >>> (32 - VIEW_BITS)
+    const known = this.#views[slot]
+    if (known !== undefined && known.length === length && this.#starts[slot] === start) return known
+    const view = new Uint8Array(this.#buffer, start, length)
+    this.#views[slot] = view
+    this.#starts[slot] = start
+    return view
+  }
+}
+
 const BLOCK_BYTES = 64 << 10
 
 /** Allocates short-lived bytes from a block that is reused after {@link clear}. Its users charge the meter. */
 export class Arena {
   bytes: Uint8Array = new Uint8Array(0)
-  /** The buffer of {@link bytes}. Reading the property costs half as much as creating a view. */
-  #buffer = this.bytes.buffer
+  #views: Views | null = null
   #end = 0
 
   /** Declares that nothing allocated so far is needed any more. */
@@ -33,7 +59,8 @@ export class Arena {
   /** Like {@link reserve}, but returns a view. */
   view(size: number): Uint8Array {
     const start = this.reserve(size)
-    return new Uint8Array(this.#buffer, start, size)
+    this.#views ??= new Views(this.bytes.buffer)
+    return this.#views.of(start, size)
   }
 
   copy(source: Uint8Array, start: number, end: number): Span {
@@ -44,7 +71,7 @@ export class Arena {
 
   #renew(size: number): void {
     this.bytes = new Uint8Array(size)
-    this.#buffer = this.bytes.buffer
+    this.#views = null
     this.#end = 0
   }
 }

@@ -42,8 +42,14 @@ export function hashOrder(key: Uint8Array, start = 0, end = key.length): boolean
  * key, which is also their namespace.
  */
 export function namespaceOf(key: Uint8Array, start = 0, end = key.length): KeyHash {
-  if (!hashOrder(key, start, end)) hashNamespace(key, start, namespaceEnd(key, start, end))
+  hashNamespaceOf(key, start, end)
   return { lo: hashed.lo, hi: hashed.hi }
+}
+
+/** Like {@link namespaceOf}, but leaves the result in `hashed`. */
+export function hashNamespaceOf(key: Uint8Array, start = 0, end = key.length): void {
+  if (findTag(key, start, end)) hashKey(key, tag.start, tag.end)
+  else hashNamespace(key, start, namespaceEnd(key, start, end))
 }
 
 function findTag(key: Uint8Array, start: number, end: number): boolean {

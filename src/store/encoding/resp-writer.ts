@@ -1,6 +1,7 @@
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { copyBytes, latin1, transientBuffer } from '../../core/base/bytes.ts'
 import { meter } from '../base/meter.ts'
+import { Views } from '../base/spans.ts'
 
 const FIRST_BYTES = 64 << 10
 /** A larger buffer is left to the garbage collector, and is reused only until that has freed it. */
@@ -33,7 +34,9 @@ export class RespWriter {
   version: RespVersion = 2
   readonly #isMetered: boolean
   readonly #isUtf8: boolean
-  #bytes = new Uint8Array(FIRST_BYTES)
+  readonly #first = new Uint8Array(FIRST_BYTES)
+  readonly #firstViews = new Views(this.#first.buffer)
+  #bytes = this.#first
   #end = 0
   #spare: WeakRef<Uint8Array<ArrayBuffer>> | null = null
 
@@ -48,7 +51,7 @@ export class RespWriter {
     this.#end = 0
     if (this.#bytes.length <= KEPT_BYTES) return
     this.#spare = new WeakRef(this.#bytes)
-    this.#bytes = new Uint8Array(FIRST_BYTES)
+    this.#bytes = this.#first
   }
 
   get length(): number {
@@ -57,7 +60,7 @@ export class RespWriter {
 
   /** A view of the replies, valid until the next write. */
   get written(): Uint8Array {
-    return this.#bytes.subarray(0, this.#end)
+    return this.#bytes === this.#first ? this.#firstViews.of(0, this.#end) : this.#bytes.subarray(0, this.#end)
   }
 
   /** Appends the replies to a result. */
@@ -69,7 +72,7 @@ export class RespWriter {
   take(): Uint8Array {
     const isReused = this.#bytes.length <= KEPT_BYTES
     const replies = isReused ? Buffer.from(this.written) : Buffer.from(this.#bytes.buffer, 0, this.#end)
-    if (!isReused) this.#bytes = new Uint8Array(FIRST_BYTES)
+    if (!isReused) this.#bytes = this.#first
     this.#end = 0
     return replies
   }
@@ -127,10 +130,9 @@ export class RespWriter {
   bytes(bytes: Uint8Array, start = 0, end = bytes.length): void {
     this.#number(Mark.bulk, end - start)
     this.#reserve(end - start + 2)
-    if (end - start === bytes.length) this.#bytes.set(bytes, this.#end)
-    else copyBytes(bytes, start, end, this.#bytes, this.#end)
+    copyBytes(bytes, start, end, this.#bytes, this.#end)
     this.#end += end - start
-    this.#line('')
+    this.#addLine(0)
   }
 
   text(text: string): void {

@@ -167,10 +167,11 @@ export function encodeNamespaces(namespaces: readonly KeyHash[]): Uint8Array {
 function readNamespaces(bytes: Uint8Array): KeyHash[] | null {
   const length = bytes.length / NAMESPACE_BYTES
   if (!Number.isInteger(length) || length === 0 || length > MAX_NAMESPACES) return null
-  return Array.from({ length }, (_, i) => ({
-    lo: readU32(bytes, NAMESPACE_BYTES * i),
-    hi: readU32(bytes, NAMESPACE_BYTES * i + 4),
-  }))
+  const namespaces: KeyHash[] = []
+  for (let at = 0; at < bytes.length; at += NAMESPACE_BYTES) {
+    namespaces.push({ lo: readU32(bytes, at), hi: readU32(bytes, at + 4) })
+  }
+  return namespaces
 }
 
 /**
@@ -207,19 +208,23 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
   if (end - start < TEXT_START) return null
   const textStart = start + TEXT_START
   const keysStart = textStart + readU32(bytes, textStart - 4)
+  const keyCount = readU16(bytes, start + FLAGS_AT + 2)
+  const keys: Uint8Array[] = []
   const args: Uint8Array[] = []
+  const { buffer, byteOffset } = bytes
   let at = keysStart
   let longest = keysStart - textStart
   while (at + 4 <= end) {
     const from = at + 4
     at = from + readU32(bytes, at)
     longest = Math.max(longest, at - from)
-    args.push(bytes.subarray(from, at))
+    if (at > end) return null
+    const part = new Uint8Array(buffer, byteOffset + from, at - from)
+    if (keys.length < keyCount) keys.push(part)
+    else args.push(part)
   }
-  const keyCount = readU16(bytes, start + FLAGS_AT + 2)
   const database = (bytes[start + FLAGS_AT + 1] as number) & DATABASE_MASK
-  if (at !== end || longest > MAX_VALUE_BYTES || keyCount > args.length || database >= DATABASES) return null
-  const keys = args.splice(0, keyCount)
+  if (at !== end || longest > MAX_VALUE_BYTES || keys.length < keyCount || database >= DATABASES) return null
   const flags = bytes[start + FLAGS_AT] as number
   const namespaces = (flags & Flag.namespaces) === 0 ? NONE : readNamespaces(args.shift() ?? EMPTY)
   const isLimited = (flags & Flag.limited) !== 0
@@ -227,7 +232,7 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
   const roles = limits === null ? null : readRoles(limits, 0, limits.length)
   if (namespaces === null || (isLimited && roles === null)) return null
   return {
-    text: bytes.subarray(textStart, keysStart),
+    text: new Uint8Array(buffer, byteOffset + textStart, keysStart - textStart),
     keys,
     args,
     namespaces,

@@ -1,4 +1,5 @@
-import { hashed, type KeyHash } from '../../core/engine/footprint.ts'
+import { equalBytes } from '../../core/base/bytes.ts'
+import { hashed, isSameHash, type KeyHash } from '../../core/engine/footprint.ts'
 import { runCommand } from '../commands/apply.ts'
 import { type Arguments, ReplyError } from '../commands/handler/arguments.ts'
 import { type CommandDefinition, timeoutOf } from '../commands/handler/definition.ts'
@@ -6,7 +7,7 @@ import type { BoundArguments } from '../commands/handler/key-specs.ts'
 import { mayAccess } from '../commands/permission.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
 import { MAX_KEY_BYTES } from '../encoding/commands.ts'
-import { hashOrder, namespaceOf } from '../encoding/namespaces.ts'
+import { hashNamespaceOf, hashOrder, namespaceOf } from '../encoding/namespaces.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import { addNamespace, declaredKeys, MAX_NAMESPACES, type SentScript } from '../encoding/script-command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
@@ -34,15 +35,14 @@ export class ScriptCalls {
   database: number
   readonly #keyspace: Keyspace
   readonly #script: SentScript
-  /** Null if the script may access any key. */
-  readonly #footprint: ScriptFootprint | null
+  /** Built at the first access that is not plainly in scope. */
+  #footprint: ScriptFootprint | null = null
   #count = 0
 
   constructor(keyspace: Keyspace, script: SentScript) {
     this.database = script.database
     this.#keyspace = keyspace
     this.#script = script
-    this.#footprint = script.isWide ? null : new ScriptFootprint(script)
   }
 
   /** The time of the script in ms since 1970. Throws a {@link ScriptRefused} if it has none. */
@@ -66,7 +66,7 @@ export class ScriptCalls {
     checkKeys(bound)
     if (definition.blocks !== null && definition.blocks.type !== 'stream') timeoutOf(call, definition.blocks.timeoutAt)
     if (!this.#isAuthorized(definition, bound)) throw new ReplyError(NO_ACCESS)
-    this.#footprint?.check(bound)
+    if (!this.#script.isWide) this.#checkScope(bound)
     // The replica increments the first word for its next commands, so the script increments the other one.
     const seed = [(ownSeed[1] + ++this.#count) >>> 0, ownSeed[0]] as const
     const { keys, args, isWide } = bound
@@ -82,10 +82,28 @@ export class ScriptCalls {
     return this.#isAuthorized(definition, definition.bind(call, this.database))
   }
 
+  #checkScope(bound: BoundArguments): void {
+    let isPlain = !bound.isWide
+    for (const key of bound.keys) isPlain &&= isPlainlyInScope(this.#script, key)
+    if (isPlain) return
+    this.#footprint ??= new ScriptFootprint(this.#script)
+    this.#footprint.check(bound)
+  }
+
   #isAuthorized(definition: CommandDefinition, bound: BoundArguments): boolean {
     const { roles } = this.#script
     return roles === null || definition.isFiltered || mayAccess(roles, definition, bound)
   }
+}
+
+/** Whether a key is in the first namespace of a script, or is its first key. Most scripts access nothing else. */
+function isPlainlyInScope({ namespaces, keys }: SentScript, key: Uint8Array): boolean {
+  if (namespaces.length > 0) {
+    hashNamespaceOf(key)
+    return isSameHash(namespaces[0] as KeyHash, hashed)
+  }
+  const first = keys[0]
+  return first !== undefined && equalBytes(first, 0, first.length, key, 0, key.length)
 }
 
 /**

@@ -13,6 +13,19 @@ export const SCRIPT_ENTRY_BYTES = 512
 /** The name of a script is its SHA-1. */
 export const NAME_BYTES = 20
 
+/** The keys of recent names, by their first byte. Comparing one is faster than building and hashing it again. */
+const recentKeys: string[] = new Array(256).fill('')
+
+/** The name of a script as the key of a map, with one character per byte. */
+export function keyOfName(name: Uint8Array): string {
+  const slot = name[0] ?? 0
+  const recent = recentKeys[slot] as string
+  let same = 0
+  while (same < name.length && recent.charCodeAt(same) === name[same]) same++
+  if (same < name.length || same < recent.length) recentKeys[slot] = latin1(name)
+  return recentKeys[slot] as string
+}
+
 /**
  * The replicated script cache: sources by SHA-1, in insertion order. A 40 kB script goes through the log once, and
  * afterwards only its SHA-1 does. A command that adds a source interferes with all others that add or name one, so all
@@ -33,7 +46,7 @@ export class ScriptTexts {
 
   /** @param name the SHA-1 of the text, as bytes */
   find(name: Uint8Array): Uint8Array | undefined {
-    return this.#texts.get(latin1(name))
+    return this.#texts.get(keyOfName(name))
   }
 
   /** Adds a source. Call {@link commit} or {@link rollBack} when the command ends. */

@@ -14,15 +14,16 @@ export interface ScriptResult {
   readonly isAborted: boolean
 }
 
-/** A script whose source and SHA-1 are both known. */
-export interface FoundScript extends SentScript {
+/** The source of a script, and its SHA-1. */
+export interface Source {
+  readonly text: Uint8Array
   readonly name: Uint8Array
 }
 
 /** Runs scripts, and charges the meter for them. An implementation must behave identically on every replica. */
 export interface ScriptRunner {
   /** Errors of `calls` other than a `ReplyError` must be propagated: they end the script, or stop the replica. */
-  run(script: FoundScript, calls: ScriptCalls): ScriptResult
+  run(script: SentScript, calls: ScriptCalls, source: Source): ScriptResult
   /** The SHA-1 of a text. */
   nameOf(text: Uint8Array): Uint8Array
 }
@@ -45,10 +46,9 @@ export function applyScript(
   const name = sent.form === TextForm.name ? sent.text : runner.nameOf(text)
   if (sent.form === TextForm.kept || sent.form === TextForm.onlyKept) texts.keep(name, text)
   if (sent.form === TextForm.onlyKept) return writeOutcome(ResultOutcome.done, result)
-  const script = Object.assign(sent, { text, name })
   try {
     keyspace.attempt(() => {
-      const { reply, isAborted } = runner.run(script, new ScriptCalls(keyspace, script))
+      const { reply, isAborted } = runner.run(sent, new ScriptCalls(keyspace, sent), { text, name })
       result.u8(ResultOutcome.done)
       result.bytes(reply)
       return !isAborted

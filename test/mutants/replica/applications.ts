@@ -41,8 +41,8 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a script misses a namespace', 'writes', {
     file: 'store/scripting/script-calls.ts',
-    from: 'this.#footprint = script.isWide ? null',
-    to: 'this.#footprint = script.isWide || script.namespaces.length > 0 ? null',
+    from: 'if (!this.#script.isWide) this',
+    to: 'if (!this.#script.isWide && this.#script.namespaces.length === 0) this',
   }),
   mutant('application: a quorum read ignores the namespace of its key', 'reads', {
     file: 'consensus/node/clients/reads/reads.ts',

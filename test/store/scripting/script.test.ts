@@ -33,14 +33,14 @@ const test = suite('scripts in the key-value store')
  */
 const runner: ScriptRunner = {
   nameOf: (text) => text.slice(0, 20),
-  run(script, calls) {
+  run(script, calls, source) {
     const call = (name: string, ...args: Uint8Array[]) =>
       calls.run(
         DEFINITIONS_BY_NAME.find(utf8(name)) as CommandDefinition,
         new Arguments(name, [utf8(name), ...args]),
         3,
       )
-    const names = text(script.text)
+    const names = text(source.text)
     const keys = names.replace('!', '').split(' ').map(utf8)
     const reply = utf8(text(call('get', keys[0] as Uint8Array)).split('\r\n')[1] as string)
     for (const key of keys) call('set', key, script.args[0] as Uint8Array)

@@ -146,14 +146,14 @@ class Unpacker {
         stack.pushTable()
         if (opened.count > 0) open.push(opened)
       }
-      let table = open[open.length - 1]
+      let table = open.at(-1)
       for (let isComplete = opened === null || opened.count === 0; isComplete; ) {
         if (table === undefined) return
         if (++table.read % 2 === 0 || !table.isMap) stack.setField()
         isComplete = table.read === table.count
         if (isComplete) {
           open.pop()
-          table = open[open.length - 1]
+          table = open.at(-1)
         }
       }
       if (table?.isMap === false) {

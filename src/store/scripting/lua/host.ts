@@ -57,9 +57,13 @@ export class ScriptHost {
   readonly #json = { ...JSON_DEFAULTS }
   #input: ScriptInput | null = null
 
-  /** Begins a run, or ends it with null. What a script has configured ends with it. */
-  use(input: ScriptInput | null): void {
+  begin(input: ScriptInput): void {
     this.#input = input
+  }
+
+  /** Ends a run, however it went. What a script has configured ends with it. */
+  end(): void {
+    this.#input = null
     this.version = 2
     Object.assign(this.#json, JSON_DEFAULTS)
     this.stack.output.reset()
@@ -124,14 +128,15 @@ export class ScriptHost {
     const { stack, memory } = this
     const count = stack.size
     memory.spend(COMMAND_WORK + ARGUMENT_WORK * count)
-    const args: Uint8Array[] = []
+    const args = new Array<Uint8Array>(count)
     for (let index = 1; index <= count; index++) {
       const type = stack.type(index)
-      if (type === Type.string) args.push(stack.bytes(index))
+      if (type !== Type.string && type !== Type.number) return WRONG_ARGUMENT
       // A number keeps all its digits, which `tostring` would not. Adding 0 turns -0 into 0, as Redis does.
-      else if (type === Type.number) args.push(fromLatin1(memory.shortestText(stack.number(index) + 0, '-nan')))
-      else return WRONG_ARGUMENT
-      memory.spend((args[index - 1] as Uint8Array).length)
+      const arg =
+        type === Type.string ? stack.bytes(index) : fromLatin1(memory.shortestText(stack.number(index) + 0, '-nan'))
+      memory.spend(arg.length)
+      args[index - 1] = arg
     }
     return count === 0 ? NO_COMMAND : (this.#input as ScriptInput).call(args, this.version)
   }

@@ -1,5 +1,5 @@
 import { meter } from '../../base/meter.ts'
-import { SCRIPT_ENTRY_BYTES } from '../script-texts.ts'
+import { keyOfName, SCRIPT_ENTRY_BYTES } from '../script-texts.ts'
 import { ScriptHost, type ScriptInput } from './host.ts'
 import { type Account, type MemorySnapshot, ScriptAbort, UNSETTLED_WORK } from './memory.ts'
 import { PRELUDE } from './prelude.ts'
@@ -90,7 +90,7 @@ export class Interpreter {
 
   /** Returns the compiled script from the cache, and compiles it if necessary. */
   #find({ text, name }: Pick<ScriptInput, 'text' | 'name'>): Compiled {
-    const key = Buffer.from(name.buffer, name.byteOffset, name.length).toString('latin1')
+    const key = keyOfName(name)
     let compiled = this.#compiled.get(key)
     if (compiled === undefined) {
       compiled = this.#compile(text)
@@ -157,14 +157,14 @@ export class Interpreter {
       this.#memory.settle()
       return result
     } finally {
-      this.#host.use(null)
+      this.#host.end()
       this.#memory.finish()
     }
   }
 
   #execute(input: ScriptInput): Uint8Array {
     const stack = this.#stack
-    this.#host.use(input)
+    this.#host.begin(input)
     this.#pushStrings(input.keys)
     this.#pushStrings(input.args)
     stack.pushNumber(input.seed)

@@ -1,3 +1,4 @@
+import { Views } from '../../base/spans.ts'
 import { scoreText } from '../../commands/handler/scores.ts'
 import { HEAP_END, luaWasm, STACK_BOTTOM, STACK_TOP } from './generated/lua-wasm.ts'
 import { isShortInteger, parseDecimal, parseShortDecimal, significant } from './numbers.ts'
@@ -37,6 +38,7 @@ export interface LuaExports {
   pushHostFunction(L: Pointer): void
   /** The low 32 bits of `luaL_checkinteger`. */
   checkInteger(L: Pointer, index: number): number
+  mayHaveFields(table: Pointer): number
   luaL_newstate(): Pointer
   luaL_openlibs(L: Pointer): void
   luaL_loadbuffer(L: Pointer, text: Pointer, size: number, name: Pointer): number
@@ -105,7 +107,7 @@ export class LuaMemory {
   /** Views of the memory. Any call of Lua that allocates may replace them. */
   bytes!: Buffer
   view!: DataView
-  buffer!: ArrayBuffer
+  views!: Views
   readonly #call: (L: Pointer, number: number) => number
   #account = FREE
   /** The bytes that this run has reserved. */
@@ -138,9 +140,10 @@ export class LuaMemory {
   }
 
   #renewViews(): void {
-    this.buffer = this.lua.memory.buffer
-    this.bytes = Buffer.from(this.buffer)
-    this.view = new DataView(this.buffer)
+    const { buffer } = this.lua.memory
+    this.bytes = Buffer.from(buffer)
+    this.view = new DataView(buffer)
+    this.views = new Views(buffer)
   }
 
   get #heapEnd(): number {

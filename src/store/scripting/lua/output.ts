@@ -48,6 +48,13 @@ export class Output {
     for (let at = 0; at < text.length; at++) this.bytes[start + at] = text.charCodeAt(at)
   }
 
+  /** Appends a RESP line that holds a type and a length, without joining them in a string. */
+  header(mark: '$' | '*', length: number): void {
+    this.text(mark)
+    this.text(String(length))
+    this.text('\r\n')
+  }
+
   /** Appends bytes of the Lua memory. */
   copy(start: number, length: number): void {
     const at = this.extend(length)

@@ -89,12 +89,14 @@ export class ResultWriter {
     stack.memory.spend(TABLE_WORK)
     stack.hasRoom(6)
     stack.pushNil()
-    if (this.#writeScalar(index)) {
-      stack.resize(index - 1)
-      return null
+    if (stack.mayHaveFields(index)) {
+      if (this.#writeScalar(index)) {
+        stack.resize(index - 1)
+        return null
+      }
+      const isMap = this.#has(index, 'map', Type.table)
+      if (isMap || this.#has(index, 'set', Type.table)) return this.#openFields(isMap ? 'map' : 'set', index - 1)
     }
-    const isMap = this.#has(index, 'map', Type.table)
-    if (isMap || this.#has(index, 'set', Type.table)) return this.#openFields(isMap ? 'map' : 'set', index - 1)
     let count = 0
     for (; ; count++) {
       stack.pop()
@@ -102,7 +104,7 @@ export class ResultWriter {
       if (stack.type(-1) === Type.nil) break
     }
     stack.pop()
-    this.#out.text(`*${count}\r\n`)
+    this.#out.header('*', count)
     return { kind: 'array', index, below: index - 1, count, written: 0 }
   }
 
@@ -167,8 +169,9 @@ export class ResultWriter {
     return true
   }
 
-  #bulk(header = `$${this.#stack.length(-1)}\r\n`): void {
-    this.#out.text(header)
+  #bulk(header?: string): void {
+    if (header === undefined) this.#out.header('$', this.#stack.length(-1))
+    else this.#out.text(header)
     this.#out.copy(this.#stack.start(-1), this.#stack.length(-1))
     this.#out.text('\r\n')
   }

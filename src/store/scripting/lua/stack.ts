@@ -75,7 +75,8 @@ export class LuaStack {
   }
 
   type(index: number): number {
-    return index > 0 && index > this.size ? Type.none : this.#word(this.#slot(index) + TYPE_TAG)
+    const slot = this.#slot(index)
+    return slot < this.#word(this.L + TOP) ? this.#word(slot + TYPE_TAG) : Type.none
   }
 
   typeName(index: number): string {
@@ -104,13 +105,19 @@ export class LuaStack {
 
   /** A view of a value that is known to be a string, valid until Lua allocates. */
   bytes(index: number): Uint8Array {
-    return new Uint8Array(this.memory.buffer, this.start(index), this.length(index))
+    const string = this.#word(this.#slot(index))
+    return this.memory.views.of(string + STRING_BYTES, this.#word(string + STRING_LENGTH))
   }
 
   /** Decodes a value that is known to be a string, one character per byte, up to a maximum length. */
   text(index: number, maxLength: number): string {
     const start = this.start(index)
     return this.memory.bytes.toString('latin1', start, start + Math.min(this.length(index), maxLength))
+  }
+
+  /** False if a value that is known to be a table has only array elements. */
+  mayHaveFields(index: number): boolean {
+    return this.memory.lua.mayHaveFields(this.#slot(index)) !== 0
   }
 
   /** Whether a value is a number, or a string that converts to one. */

@@ -259,10 +259,11 @@ test('running out of memory stops the replica, and is not a script error', () =>
     text: Buffer.from("redis.pcall('set', KEYS[1], 1) return 1"),
   })
   const script = readScript(command, ITEM_HEADER_BYTES, command.length) as SentScript
+  const source = { text: script.text, name: script.text }
   const failing = () => {
     throw new RangeError('Array buffer allocation failed')
   }
-  throws(() => new RedisScripts().run({ ...script, name: script.text }, { run: failing } as never), /allocation failed/)
+  throws(() => new RedisScripts().run(script, { run: failing } as never, source), /allocation failed/)
 })
 
 test('a script receives an error that quotes a long argument', () => {

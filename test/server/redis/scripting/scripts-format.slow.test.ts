@@ -19,7 +19,7 @@ const test = suite('the effect of scripts')
 
 /** By the format version: a digest of Lua, and of all that some thousand scripts did. */
 const KNOWN: Readonly<Record<number, string>> = {
-  12: '24ad613e839c19f975e1e045fbe87d1e',
+  12: '6d78196607878a095379695e236802a2',
 }
 
 const CHANGED =

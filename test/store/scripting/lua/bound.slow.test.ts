@@ -160,7 +160,7 @@ test('addresses, the order of pairs, garbage collection and NaN are the same eve
 })
 
 test('charges and addresses are those that replicas agree on (docs/internals/store/scripts.md)', () => {
-  const known = { 'return 1': [18665, ':1'], 'return tostring({})': [19605, '$14 table: 0x738a0'] }
+  const known = { 'return 1': [18578, ':1'], 'return tostring({})': [19517, '$14 table: 0x738a0'] }
   for (const [program, expected] of Object.entries(known)) {
     const { work, reply } = end(program)
     assert.equal([work, reply.replace('\r\n', ' ').trim()], expected)
