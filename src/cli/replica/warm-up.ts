@@ -45,6 +45,20 @@ const VISIT_MS = 500
 /** Sizes decide which code copies and stores a value. */
 const VALUES = [5, 100, 20, 300, 100, 1500, 60].map((size) => 'v'.repeat(size))
 
+/** One Redis connection writes through this script, which uses the commands and libraries that job queues use. */
+const SCRIPT = `
+local job, wait, active, done, events = KEYS[1], KEYS[2] .. 'wait', KEYS[2] .. 'active', KEYS[2] .. 'done', KEYS[2]
+local id = redis.call('INCR', KEYS[2] .. 'id')
+local options = cjson.encode(cmsgpack.unpack(cmsgpack.pack({ id = id, names = { job } })))
+redis.call('HSET', job, 'data', ARGV[1], 'options', options)
+redis.call('HINCRBY', job, 'attempts', cjson.decode(redis.call('HMGET', job, 'options', 'parent')[1]).id)
+redis.call('LPUSH', wait, id)
+redis.call('LREM', active, -1, redis.call('RPOPLPUSH', wait, active))
+redis.call('ZADD', done, id, job)
+redis.call('ZRANGEBYSCORE', done, 0, id, 'LIMIT', 0, 1)
+redis.call('XADD', events, 'MAXLEN', '~', 100, '*', 'job', id)
+return { redis.call('HGETALL', job), redis.call('DEL', job) }`
+
 /** Keys per connection: a few writes create a key, and most overwrite one. */
 const KEYS = 50
 
@@ -126,7 +140,7 @@ export async function warmUp(
           responded,
         }
         const redis = redisServers[id]
-        if (kind === 1 && redis !== undefined) return loadRedis({ ...load, port: redis.port })
+        if (kind === 1 && redis !== undefined) return loadRedis({ ...load, port: redis.port }, connection === REPLICAS)
         if (kind !== 2) return loadHttp(load)
         libraryLoads.push(loadLibrary(load))
         return libraryLoads.at(-1)
@@ -182,11 +196,12 @@ function loadHttp(load: Load): Promise<void> {
   )
 }
 
-function loadRedis(load: Load): Promise<void> {
+function loadRedis(load: Load, usesScript: boolean): Promise<void> {
   const out = new RespWriter()
   out.texts(['AUTH', load.secret])
   return send(load, (key, value) => {
-    out.texts(value === undefined ? ['GET', key] : ['SET', key, value])
+    if (value === undefined) out.texts(['GET', key])
+    else out.texts(usesScript ? ['EVAL', SCRIPT, '2', `jobs:${key}`, 'jobs:', value] : ['SET', key, value])
     return out.take()
   })
 }
