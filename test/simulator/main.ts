@@ -6,6 +6,7 @@
  *     npm run simulate -- --options '{…}'
  *
  * `--minutes` is the virtual length of the safety phase. `--seeds` runs a series over COUNT seeds from N on, which
+ * prints the trace hash of each, so that two series show whether a change of the code has changed its behaviour. It
  * also lists the rare paths that it missed. With `--absences` members are down for long, and must fetch checkpoints.
  * `--shrink` minimizes the first failure. `--options` runs exactly these options. Without them, some runs also have
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
@@ -131,10 +132,8 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
     if (at % FAILOVER_EVERY === 0 && !(await passes(at, checkOutages(at)))) otherFailures++
     const outcome = await series.run(at)
     if (seeds === 1) return one(outcome, engines)
-    if (outcome.failure !== null) {
-      console.log(outcomeLine(outcome))
-      if (series.failures.length === 1) await failed(outcome, engines)
-    }
+    console.log(outcomeLine(outcome))
+    if (series.failures.length === 1) await failed(outcome, engines)
   }
   const { user, system } = process.cpuUsage(cpu)
   const virtualS = series.virtualMs / 1000
