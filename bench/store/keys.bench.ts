@@ -9,11 +9,11 @@ import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { onlyResult } from '../../src/consensus/execution/results.ts'
 import type { Consistency } from '../../src/consensus/node/base/requests.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { Replica } from '../../src/embedded/replica.ts'
 import { putCommand } from '../../src/store/encoding/commands.ts'
 import { MAX_PAGE_KEYS, pageCommand, readPage, readScan, scanCommand } from '../../src/store/encoding/queries.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
 import { freePorts } from '../../test/support/ports.ts'
 import { sized } from '../harness/part.ts'
 
@@ -79,7 +79,7 @@ async function scanAll(): Promise<number> {
 
 function ask(query: Uint8Array, consistency: Consistency = 'linearizable'): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    storeRequestsOf(replica).read(encodeGroup([query]), consistency, (response) => {
+    requestsOf(replica).read(encodeGroup([query]), consistency, (response) => {
       if (response.outcome === 'done') resolve(onlyResult(response.results).slice())
       else reject(new Error(response.message))
     })

@@ -100,7 +100,7 @@ export class Connection {
   #outstandingBytes = 0
   #closed = false
   #closesWhenIdle = false
-  #ticker: Timer | null = null
+  #stopTicks: (() => void) | null = null
   #ticks = 0
   #bufferedAmount = 0
   #bytesRead = 0
@@ -224,7 +224,7 @@ export class Connection {
     this.#parts.push(request)
     this.#pending.set(id, { bytes: group.length, respond })
     this.#outstandingBytes += group.length
-    this.#ticker ??= this.#runtime.every(TICK_MS, () => this.#tick())
+    this.#stopTicks ??= this.#runtime.every(TICK_MS, () => this.#tick())
   }
 
   closeWhenIdle(): void {
@@ -359,8 +359,8 @@ export class Connection {
   }
 
   #stopTicking(): void {
-    this.#ticker?.cancel()
-    this.#ticker = null
+    this.#stopTicks?.()
+    this.#stopTicks = null
     this.#ticks = 0
   }
 

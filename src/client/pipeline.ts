@@ -1,5 +1,4 @@
 import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from '../consensus/base/abort.ts'
-import type { Timer } from '../consensus/base/runtime.ts'
 import { RETRY_ELSEWHERE } from '../consensus/codec/client-messages.ts'
 import { MAX_GROUP_BYTES } from '../consensus/codec/limits.ts'
 import { encodeExpire, encodeOpen } from '../consensus/execution/groups.ts'
@@ -88,7 +87,7 @@ export class Pipeline {
   #openBytes = 0
   /** Those that go through the log outside the stream. Nothing keeps their place, so later writes wait for them. */
   readonly #unordered = new Set<RequestGroup>()
-  #ticker: Timer | null = null
+  #stopTicks: (() => void) | null = null
   #flushing = false
   readonly #tokens = new Tokens()
   /** The staleness of the response that is being dispatched. */
@@ -298,7 +297,7 @@ export class Pipeline {
   #wait(group: RequestGroup): void {
     if (!this.#open.has(group)) this.#openBytes += group.bytes.length
     this.#open.add(group)
-    this.#ticker ??= this.#platform.every(TICK_MS, () => this.#tick())
+    this.#stopTicks ??= this.#platform.every(TICK_MS, () => this.#tick())
     if (group.session !== null) return
     if (group.mode.consistency === 'log') this.#unordered.add(group)
     const last = this.#waiting.at(-1)
@@ -530,8 +529,8 @@ export class Pipeline {
     this.#unordered.delete(group)
     this.#openBytes -= group.bytes.length
     if (this.#open.size > 0) return
-    this.#ticker?.cancel()
-    this.#ticker = null
+    this.#stopTicks?.()
+    this.#stopTicks = null
   }
 
   /** Ends the session. Best effort: a session that is left open uses little memory. */

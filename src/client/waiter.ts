@@ -62,7 +62,7 @@ export class Waiter {
   async take(waitMs: number | undefined): Promise<Acquisition> {
     const { store, runtime, keys, id, ttlMs } = this.#options
     const mayWait = waitMs !== 0
-    let renewal: Timer | undefined
+    let stopRenewals: (() => void) | undefined
     let limit: Timer | undefined
     try {
       const since = new Elapsed(runtime)
@@ -80,7 +80,7 @@ export class Waiter {
       this.#ahead = textOf(results[0])
       if (this.#ahead !== '') this.#renewEntry()
       this.throwIfGivenUp()
-      renewal = runtime.every(ttlMs / 3, () => this.#renew())
+      stopRenewals = runtime.every(ttlMs / 3, () => this.#renew())
       if (waitMs !== undefined) limit = runtime.after(Math.max(waitMs - since.ms, 0), () => this.giveUp(this.#held))
       while (this.#ahead !== '') this.#ahead = await this.#gone(keys.waiting(this.#ahead))
       return await this.#takeNext()
@@ -89,7 +89,7 @@ export class Waiter {
       throw error
     } finally {
       limit?.cancel()
-      renewal?.cancel()
+      stopRenewals?.()
     }
   }
 

@@ -2,6 +2,7 @@ import { type Abortable, NO_SIGNALS, takeSignal } from '../consensus/base/abort.
 import { built } from '../consensus/execution/arguments.ts'
 import type { StateMachine } from '../consensus/execution/machine.ts'
 import type { ReplicaParts } from '../consensus/node/assemble.ts'
+import { requestsOf } from '../consensus/node/base/requests.ts'
 import { type QueryOptions, unlessInMachine } from '../consensus/node/local-calls.ts'
 import type { ReplicaOptions } from '../consensus/node/options.ts'
 import { Replica as ConsensusReplica } from '../consensus/node/replica.ts'
@@ -16,7 +17,6 @@ import { jsonCall } from '../store/json/call.ts'
 import { isInCommand } from '../store/json/context.ts'
 import type { JsonArguments, JsonCommands, JsonName, JsonResult } from '../store/json/types.ts'
 import { KeyValueMachine } from '../store/key-value/machine.ts'
-import { storeRequestsOf } from '../store/requests.ts'
 
 /** `Type` if the machine is a key-value store. */
 export type IfStore<Machine, Type> =
@@ -53,7 +53,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends Consensu
 
   private constructor(parts: ReplicaParts) {
     super(parts)
-    this.#inProcess = new InProcessServer(storeRequestsOf(this), parts.runtime)
+    this.#inProcess = new InProcessServer(requestsOf(this), parts.runtime)
   }
 
   /** Internal: serves `connect(replica)`. */

@@ -1,7 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { socketUrl } from '../../src/client/urls.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
+import { localUsers } from '../../src/store/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { requiring } from '../support/requirements.ts'
 import { withSourcePage } from '../support/source-page.ts'
@@ -21,7 +22,7 @@ browserTest('a page of an allowed origin can use the cluster, and a page of anot
     try {
       await addUser(replicas.replica(0), 'ann', 'correct horse', 'read')
       await until(
-        () => replicas.served.every(({ replica }) => storeRequestsOf(replica).users?.size === 1),
+        () => replicas.served.every(({ replica }) => localUsers(requestsOf(replica))?.size === 1),
         'the user at all replicas',
       )
       const seen = await page.evaluate(async ({ url, args }) => (await import(url)).useClient(...args), {

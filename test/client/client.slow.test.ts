@@ -4,9 +4,9 @@ import * as assert from 'uvu/assert'
 import { type CommandError, Connection, connect, encodeGroup, ResultReader } from '../../src/client/index.ts'
 import { GroupReader } from '../../src/consensus/execution/group-reader.ts'
 import { encodeExpire, GroupKind } from '../../src/consensus/execution/groups.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { fromLatin1 } from '../../src/core/base/bytes.ts'
 import { getCommand, incrementCommand, putCommand } from '../../src/store/encoding/commands.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { throws } from '../support/throws.ts'
 import { assertWithin, enforcesTimeLimits, timeoutFor } from '../support/time-limits.ts'
@@ -96,9 +96,9 @@ test('a transaction gives a result for each operation of its branch', async () =
 
 test('an evicted session is replaced, and commands that were sent once are applied', async () => {
   const replica = replicas.replica(0)
-  const submit = storeRequestsOf(replica).submit.bind(replica)
+  const submit = requestsOf(replica).submit.bind(requestsOf(replica))
   const names = new Set<string>()
-  storeRequestsOf(replica).submit = (group, respond) => {
+  requestsOf(replica).submit = (group, respond) => {
     const reader = new GroupReader()
     reader.open(group, 0)
     if (reader.kind === GroupKind.commands && reader.hasSession) names.add(reader.session())
@@ -116,14 +116,14 @@ test('an evicted session is replaced, and commands that were sent once are appli
   const inOrder = after.map((_, i) => i + 2)
   assert.equal(await Promise.all(after), inOrder)
   assert.is(names.size, 2)
-  storeRequestsOf(replica).submit = submit
+  requestsOf(replica).submit = submit
   await client.close()
 })
 
 test('each call gets its full timeout, even behind an older one that waits for the same session', async () => {
   const replica = replicas.replica(0)
-  const submit = storeRequestsOf(replica).submit.bind(replica)
-  storeRequestsOf(replica).submit = (group, respond) => {
+  const submit = requestsOf(replica).submit.bind(requestsOf(replica))
+  requestsOf(replica).submit = (group, respond) => {
     const copy = group.slice()
     setTimeout(() => submit(copy, respond), 1000)
   }
@@ -140,7 +140,7 @@ test('each call gets its full timeout, even behind an older one that waits for t
     })
     assert.is((await old).code, 'timeout')
   } finally {
-    storeRequestsOf(replica).submit = submit
+    requestsOf(replica).submit = submit
     await client.close()
   }
 })

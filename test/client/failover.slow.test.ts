@@ -1,8 +1,8 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, connect } from '../../src/client/index.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { serveClients } from '../../src/server/http/server.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
 import { FakeRequests } from '../support/clusters/fake-requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { serverSuite } from '../support/servers.ts'
@@ -169,7 +169,7 @@ test('the client fails over from a partitioned replica, although it responds', a
 test('the other replicas are discovered from the one that is given', async () => {
   const replicas = await Replicas.open()
   try {
-    await until(() => storeRequestsOf(replicas.replica(2)).clientUrls.every((url) => url !== ''), 'addresses learned')
+    await until(() => requestsOf(replicas.replica(2)).clientUrls.every((url) => url !== ''), 'addresses learned')
     const client = await connect(replicas.url(2))
     await client.put('k', 'v')
     await replicas.stop(2)

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, Connection, connect } from '../../src/client/index.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
 import { until, untilDone } from '../support/until.ts'
@@ -103,7 +103,7 @@ test('a cluster that is not bootstrapped has no id yet, so no request is sent to
 
 test('a client with discovery disabled uses only the given addresses', async () => {
   const replicas = await Replicas.open()
-  await until(() => storeRequestsOf(replicas.replica(2)).clientUrls.every((url) => url !== ''), 'addresses learned')
+  await until(() => requestsOf(replicas.replica(2)).clientUrls.every((url) => url !== ''), 'addresses learned')
   const client = await connect(replicas.url(2), { learn: false, requestTimeoutMs: 500 })
   await untilDone(() => client.put('k', 'v'))
   await replicas.stop(2)

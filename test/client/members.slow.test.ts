@@ -10,12 +10,12 @@ import { WebSocketServer } from 'ws'
 import { Connection, connect } from '../../src/client/index.ts'
 import { encodeChallenge, encodeWelcome } from '../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION, NONCE_BYTES } from '../../src/consensus/codec/limits.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import type { EpaxosError } from '../../src/core/base/errors.ts'
 import { frame } from '../../src/core/codec/frame.ts'
 import { Replica } from '../../src/embedded/replica.ts'
 import { type ClientServer, serveClients } from '../../src/server/http/server.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
 import { type FakeMember, FakeRequests, fakeMember } from '../support/clusters/fake-requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
@@ -150,7 +150,7 @@ test('an idle client follows the membership, even after all replicas that it kne
 test('a ready replica is reached eventually, whatever the others respond and in any URL order', async () => {
   const all = [a, b, c].map(({ member }) => member)
   for (const { fake } of [a, b, c]) fake.enter(0, all)
-  for (const { fake } of [a, b]) fake.notReady = 'no quorum of replicas is connected'
+  for (const { fake } of [a, b]) fake.notReady = { kind: 'no quorum', text: 'no quorum of replicas is connected' }
   for (const given of [[a.url], [b.url, a.url]]) {
     const client = await connect(given, { session: false })
     await client.put('k', 'v')
@@ -162,7 +162,7 @@ test('a ready replica is reached eventually, whatever the others respond and in 
 test('a request that a removed replica refuses is applied at another one', async () => {
   a.fake.enter(0, [a.member, b.member])
   const client = await connect(a.url, { session: false, learn: false, requestTimeoutMs: 300 })
-  a.fake.notReady = 'this replica was removed from the cluster'
+  a.fake.notReady = { kind: 'removed', text: 'this replica was removed from the cluster' }
   let error = await rejection(client.put('k', 'v'))
   // A call that has a retry in flight at its deadline rightly ends as unknown, and not with the last refusal.
   for (let left = 5; left > 0 && error.code === 'timeout'; left--) error = await rejection(client.put('k', 'v'))
@@ -170,7 +170,7 @@ test('a request that a removed replica refuses is applied at another one', async
   await client.close()
   a.fake.notReady = null
   const learning = await connect(a.url, { session: false })
-  a.fake.notReady = 'this replica was removed from the cluster'
+  a.fake.notReady = { kind: 'removed', text: 'this replica was removed from the cluster' }
   await learning.put('k', 'v')
   assert.equal([a.fake.done, b.fake.done], [0, 1])
   await learning.close()
@@ -256,7 +256,7 @@ test('a real replica always reports the URLs of exactly the members that it list
   let isAdded = false
   const poll = () => {
     for (const replica of replicas)
-      seen.add(`${storeRequestsOf(replica).clientUrls.length} of ${replica.members().members.length}`)
+      seen.add(`${requestsOf(replica).clientUrls.length} of ${replica.members().members.length}`)
     if (!isAdded) setImmediate(poll)
   }
   try {

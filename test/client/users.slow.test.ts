@@ -4,8 +4,9 @@ import { connect, encodeGroup } from '../../src/client/index.ts'
 import { type Challenge, encodeHello, encodeRequest } from '../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../src/consensus/codec/limits.ts'
 import { encodeExpire } from '../../src/consensus/execution/groups.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { getCommand } from '../../src/store/encoding/commands.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
+import { localUsers } from '../../src/store/requests.ts'
 import { proveUser, saltedPassword } from '../../src/store/users/credentials.ts'
 import { RawClient } from '../server/http/raw-client.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
@@ -22,7 +23,7 @@ test.before(async () => {
   await addUser(replicas.replica(0), 'ann', 'correct horse', 'read:r/', 'write:w/')
   await replicas.replica(0).put('r/1', 'v')
   await until(
-    () => [0, 1, 2].every((id) => storeRequestsOf(replicas.replica(id)).users?.size === 1),
+    () => [0, 1, 2].every((id) => localUsers(requestsOf(replicas.replica(id)))?.size === 1),
     'the user at all replicas',
   )
 })
@@ -96,17 +97,20 @@ test('a proof is not valid on another connection, nor is that of another user', 
 test('a removed user is disconnected; a user with changed roles is disconnected and reconnects', async () => {
   const replica = replicas.replica(0)
   await addUser(replica, 'eve', 'watching', 'read:r/')
-  await until(() => storeRequestsOf(replicas.replica(2)).users?.find('eve') !== undefined, 'eve at the other replica')
+  await until(() => localUsers(requestsOf(replicas.replica(2)))?.find('eve') !== undefined, 'eve at the other replica')
   const db = await connect(replicas.url(2), { user: 'eve', password: 'watching', learn: false, requestTimeoutMs: 2000 })
   assert.is(await db.get('r/1'), 'v')
   await addUser(replica, 'eve', 'watching', 'read:w/')
   await until(
-    () => storeRequestsOf(replicas.replica(2)).users?.find('eve')?.roles.has(1, Buffer.from('w/')) === true,
+    () =>
+      localUsers(requestsOf(replicas.replica(2)))
+        ?.find('eve')
+        ?.roles.has(1, Buffer.from('w/')) === true,
     'other roles',
   )
   await rejects(db.get('r/1'), 'forbidden')
   await removeUser(replica, 'eve')
-  await until(() => storeRequestsOf(replicas.replica(2)).users?.find('eve') === undefined, 'eve is gone')
+  await until(() => localUsers(requestsOf(replicas.replica(2)))?.find('eve') === undefined, 'eve is gone')
   await rejects(db.get('w/1'), 'timeout')
   await db.close()
 })
@@ -129,9 +133,14 @@ test('clients with an old password do not keep out those with the new one', asyn
   const urls = [0, 1, 2].map((id) => replicas.url(id))
   const isKnown = async (password: string) => {
     await addUser(replicas.replica(0), 'kim', password, 'write:w/')
-    const salt = () => storeRequestsOf(replicas.replica(0)).users?.find('kim')?.credentials.salt.toString()
+    const salt = () =>
+      localUsers(requestsOf(replicas.replica(0)))
+        ?.find('kim')
+        ?.credentials.salt.toString()
     const same = (id: number) =>
-      storeRequestsOf(replicas.replica(id)).users?.find('kim')?.credentials.salt.toString() === salt()
+      localUsers(requestsOf(replicas.replica(id)))
+        ?.find('kim')
+        ?.credentials.salt.toString() === salt()
     await until(() => [0, 1, 2].every(same), 'the password at all replicas')
   }
   await isKnown('the old one')

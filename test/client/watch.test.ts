@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Change, connect, type Watch } from '../../src/client/index.ts'
 import { isWatch } from '../../src/consensus/execution/watch.ts'
-import { storeRequestsOf } from '../../src/store/requests.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
 import { rejects } from '../support/throws.ts'
@@ -68,8 +68,8 @@ test('a stream that is made of a watch ends when it is destroyed, not at the nex
 test('a waiter acquires the lock even if its replica is at the watch limit', async () => {
   const replicas = await Replicas.open()
   const full = replicas.replica(0)
-  const read = storeRequestsOf(full).read.bind(full)
-  storeRequestsOf(full).read = (group, consistency, respond, min) => {
+  const read = requestsOf(full).read.bind(requestsOf(full))
+  requestsOf(full).read = (group, consistency, respond, min) => {
     if (!isWatch(group)) return read(group, consistency, respond, min)
     respond({ outcome: 'refused', code: 'busy', message: 'too many concurrent watches' })
   }

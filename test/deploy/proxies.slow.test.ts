@@ -207,7 +207,7 @@ for (const { program, file, args } of PROXIES) {
         const value = 'x'.repeat(1 << 20)
         assert.is.not((await ask(url, 'POST', '/transaction', value.repeat(3))).status, 413)
 
-        last.notReady = 'no quorum'
+        last.notReady = { kind: 'no quorum', text: 'no quorum' }
         for (let i = 0; i < 9; i++) assert.is((await ask(url, 'POST', '/members', '{"remove":1}')).status, 200)
         assert.is(
           fakes.reduce((sum, { changes }) => sum + changes.length, 0),

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { requestsOf } from '../../src/consensus/node/replica-requests.ts'
+import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { loadEngine } from '../../src/core/engine/index.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { DemandTime } from '../../src/testing/cluster/demand-time.ts'

@@ -16,7 +16,11 @@ test('waits to be added at its address, also a second time, and does not vote be
     lost.crash()
     const back = emptied(world, lost, 2)
     const asked = new RegExp(`lists this replica as member ${id}, .*run \`epaxos members replace ${id}\``)
-    await reached(world, () => asked.test(back.runner?.notReady ?? ''), `it names ${id}: ${back.runner?.notReady}`)
+    await reached(
+      world,
+      () => asked.test(back.runner?.notReady?.text ?? ''),
+      `it names ${id}: ${back.runner?.notReady?.text}`,
+    )
     assert.match(await settled(world, ask(back, 'r k')), 'refused not_ready')
     await reached(world, () => back.warnings.some((warning) => asked.test(warning)), 'the log says it')
     await world.run(3000)
@@ -45,11 +49,11 @@ test('does not bootstrap again if it bootstrapped its cluster alone', async () =
     assert.match(await settled(world, ask(back, 'r k')), 'refused not_ready')
     await world.run(500)
   }
-  assert.match(back.runner?.notReady ?? '', 'members replace 0')
+  assert.match(back.runner?.notReady?.text ?? '', 'members replace 0')
   // The replica now knows that it is not new, so it does not bootstrap even when the others are silent.
   for (const replica of world.replicas.slice(1, 3)) replica.crash()
   await world.run(30_000)
-  assert.match(back.runner?.notReady ?? '', 'an existing cluster contacted this replica and has gone silent')
+  assert.match(back.runner?.notReady?.text ?? '', 'an existing cluster contacted this replica and has gone silent')
   for (const replica of world.replicas.slice(1, 3)) replica.start()
   const one = world.replicas[1] as Replica
   await reached(world, () => one.ready, 'the others are back')
@@ -65,7 +69,7 @@ test('names the remedy in a cluster of two, where its replacement has no quorum'
   const back = emptied(world, one, 1)
   await reached(
     world,
-    () => /replace 1.*needs 2 of the 2 members.*--from-survivor/.test(back.runner?.notReady ?? ''),
+    () => /replace 1.*needs 2 of the 2 members.*--from-survivor/.test(back.runner?.notReady?.text ?? ''),
     'it',
   )
   assert.is(await settled(world, zero.change({ kind: 'replace', id: 1 })), 'not_ready')
@@ -76,7 +80,7 @@ test('bootstraps a cluster with other empty replicas when no member that knows i
   const replicas = world.replicas.slice() as [Replica, Replica, Replica]
   replicas[2].crash()
   const two = emptied(world, replicas[2], 2)
-  await reached(world, () => /replace 2/.test(two.runner?.notReady ?? ''), 'it waits')
+  await reached(world, () => /replace 2/.test(two.runner?.notReady?.text ?? ''), 'it waits')
   for (const replica of replicas) replica.crash()
   world.epochs.begin()
   const others = [0, 1].map((id) => emptied(world, replicas[id] as Replica, id))
@@ -91,15 +95,15 @@ test('gets a large state over a slow link, although the members dial it as the o
   for (let i = 0; i < 40; i++) await settled(world, ask(zero, `a k${i} ${'v'.repeat(10_000)}`))
   two.crash()
   const back = emptied(world, two, 2)
-  await reached(world, () => /replace 2/.test(back.runner?.notReady ?? ''), 'it waits')
+  await reached(world, () => /replace 2/.test(back.runner?.notReady?.text ?? ''), 'it waits')
   let code: string | null = 'none'
   const isDone = async () => {
     code = await zero.change({ kind: 'replace', id: 2 })
   }
   void zero.change({ kind: 'replace', id: 2 })
-  await reached(world, () => /^joining/.test(back.runner?.notReady ?? ''), 'it gets the state')
+  await reached(world, () => /^joining/.test(back.runner?.notReady?.text ?? ''), 'it gets the state')
   zero.crash()
-  await reached(world, () => /replace 2/.test(back.runner?.notReady ?? ''), 'it names the command again')
+  await reached(world, () => /replace 2/.test(back.runner?.notReady?.text ?? ''), 'it names the command again')
   zero.start()
   await reached(world, () => zero.ready, 'the one that was asked is back')
   void isDone()
@@ -116,7 +120,7 @@ test('discards the peer records of an abandoned bootstrap', async () => {
   await world.run(2000)
   wrong.crash()
   for (const replica of [zero, one]) replica.start()
-  await reached(world, () => zero.ready && /replace 2/.test(back.runner?.notReady ?? ''), 'it waits')
+  await reached(world, () => zero.ready && /replace 2/.test(back.runner?.notReady?.text ?? ''), 'it waits')
   assert.is(await settled(world, zero.change({ kind: 'replace', id: 2 })), null)
   await reached(world, () => back.ready, 'it takes part')
   for (const replica of [zero, back]) replica.crash()

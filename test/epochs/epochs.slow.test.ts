@@ -262,7 +262,7 @@ test('when a change completes, the replica that received it knows which members 
   const [zero, , , three] = world.replicas as [Replica, Replica, Replica, Replica]
   three.crash()
   await world.run(2000)
-  const upAt = () => idsOf(zero).map((id) => id === 0 || zero.runner?.isUp(id))
+  const upAt = () => idsOf(zero).map((id) => id === 0 || zero.runner?.cluster.isUp(id))
   const four = await startLearner(world)
   const changes: Parameters<Replica['change']>[0][] = [
     { kind: 'add', address: four.address },

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { EPOCH_SECTION, encodeEpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
-import type { NodeView } from '../../src/consensus/node/epochs/epoch-links.ts'
 import { follow } from '../../src/consensus/node/epochs/follow-epoch.ts'
+import type { NodeState } from '../../src/consensus/node/epochs/node-state.ts'
 import type { CheckpointReader, CheckpointStore } from '../../src/consensus/storage/checkpoints.ts'
 import { EpaxosError } from '../../src/core/base/errors.ts'
 import { initialMembership, membership } from '../../src/core/protocol/membership.ts'
@@ -23,14 +23,14 @@ test('a replica that is still recording the version of a new epoch does not foll
     chunks: (name: string) => (name === EPOCH_SECTION ? [start] : [start, start, start]),
   } as unknown as CheckpointReader
   let gaveWay = 0
-  const member = {
+  const epochEnd = {
     giveWay: () => {
       gaveWay++
       throw new Error('too far')
     },
   }
   const identity = { cluster: 'test', members: previous, id: 0, incarnation: new Uint8Array(16).fill(1) }
-  const current = { identity, beginning: Promise.resolve(), member, joining: null }
+  const current = { identity, beginning: Promise.resolve(), member: { epochEnd }, joining: null }
   let nowMs = 0
   const following = (meanwhile: () => void) =>
     follow({
@@ -49,8 +49,7 @@ test('a replica that is still recording the version of a new epoch does not foll
           queueMicrotask(action)
         },
       },
-      current: current as unknown as NodeView,
-      isClosing: () => false,
+      node: current as unknown as NodeState,
       failed: () => {},
     }).then(
       () => 'followed',

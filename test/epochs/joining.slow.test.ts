@@ -55,7 +55,7 @@ test('a change that is proposed between two epochs is refused, and keeps no late
   const { member } = zero.runner as EpochRunner
   assert.is(await settled(world, one.change({ kind: 'writes', isReadOnly: true })), null)
   await reached(world, () => zero.epoch === 1, 'the next epoch')
-  const proposed = member.reconfigure(zero.runner?.members as Membership)
+  const proposed = member.epochEnd.propose(zero.runner?.members as Membership)
   assert.ok(
     await settled(
       world,
@@ -106,7 +106,7 @@ test('a replica whose disk becomes full while it closes an epoch has written the
     void zero.change({ kind: 'remove', id: 1 })
     await reached(
       world,
-      () => two.runner?.notReady === 'a membership change is in progress',
+      () => two.runner?.notReady?.text === 'a membership change is in progress',
       'it has executed the change',
     )
     two.directory.space.leave(10_000)

@@ -61,7 +61,7 @@ async function neededState(inOnePiece: boolean): Promise<void> {
   const sinceMs = world.time.now
   const reasons = new Set<string>()
   const goOn = () => {
-    reasons.add(String(two.runner?.notReady))
+    reasons.add(String(two.runner?.notReady?.text))
     return zero.ready && two.ready
   }
   await reached(world, goOn, 'both go on')

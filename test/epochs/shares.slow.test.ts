@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { limitsWithin, memoryOf, SESSION_LIMITS } from '../../src/consensus/execution/sweep.ts'
+import type { Checkpointer } from '../../src/consensus/node/checkpoints/checkpointer.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import type { Member } from '../../src/consensus/node/member/member.ts'
 import type { Core } from '../../src/core/protocol/core.ts'
@@ -124,7 +125,7 @@ test('a member that does not execute keeps voting, and reads the batches back fr
   assert.ok(peak <= PEER_BYTES / 4, `${peak} bytes`)
   assert.is(done, 200)
   // A checkpoint that is requested now contains the spilled batches.
-  ;(await settled(world, memberOf(two).copies.checkpoint())).close()
+  ;(await settled(world, (memberOf(two).checkpointer as Checkpointer).take())).close()
   await peakOf(
     world,
     20,

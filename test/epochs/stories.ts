@@ -97,7 +97,7 @@ async function unawareOf(ms: number, readMs = 0): Promise<Unaware> {
   await reached(world, () => zero.ready && three.ready, 'the new members go on')
   assert.is(await settled(world, ask(zero, 'a k x')), '1')
   assert.is(one.epoch, 0)
-  assert.ok(one.ready, String(one.runner?.notReady))
+  assert.ok(one.ready, String(one.runner?.notReady?.text))
   return {
     world,
     zero,
@@ -433,7 +433,7 @@ async function followsOthers(): Promise<void> {
     if (stage === 'has closed') world.network.heal(zero.memberId, one.memberId)
   }
   void zero.change({ kind: 'writes', isReadOnly: false })
-  const haveHeard = () => [one, two].every(({ runner }) => runner?.notReady?.includes('the cluster is in epoch 2'))
+  const haveHeard = () => [one, two].every(({ runner }) => runner?.notReady?.text.includes('the cluster is in epoch 2'))
   await reached(world, haveHeard, 'the others know that they are behind')
   zero.crash()
   assert.equal([one.epoch, two.epoch], [1, 0])

@@ -77,8 +77,8 @@ const knowsTime = ({ runner }: Replica) => runner?.member.time.now() !== null
 /** Proposes the next epoch with the same members. */
 function rollOver({ runner }: Replica): Promise<void> {
   const { member } = runner as EpochRunner
-  return member.reconfigure(
-    rolledOver(member.options.identity.members, ({ id }) => member.incarnationOf(id) as Uint8Array),
+  return member.epochEnd.propose(
+    rolledOver(member.options.identity.members, ({ id }) => member.incarnations.incarnationOf(id) as Uint8Array),
   )
 }
 

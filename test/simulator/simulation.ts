@@ -122,7 +122,7 @@ export class Simulation {
     const survivors = options.survivors.some(isBootstrapped) ? options.survivors : replicas.map(({ id }) => id)
     world.happened('the faults are over', survivors.join())
     world.healed = true
-    for (const { run } of replicas) run?.runner.memoryLimit.setOwn(Number.POSITIVE_INFINITY)
+    for (const { run } of replicas) run?.runner.shared.memoryLimit.setOwn(Number.POSITIVE_INFINITY)
     this.#faults.end()
     for (const client of this.#clients) client.stop()
     this.#stringClients.stop()

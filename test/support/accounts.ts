@@ -7,7 +7,8 @@ process.on('warning', (warning: Error & { code?: string }) => {
 })
 
 /** Describes the accounts of a member that are not 0. It should have none, once its clients have left. */
-export function openAccounts({ id, budget, member }: EpochRunner): string[] {
+export function openAccounts({ id, shared, member }: EpochRunner): string[] {
+  const budget = shared.memoryBudget
   const { budgetUsedBytes, budgetWaiting } = budget.metrics
   const { runningWork, waitingBytes } = member.proposals.load
   const [uploadBytes, grantedBytes] = [budget.uploads.bytes, member.grants.reservedBytes]

@@ -1,3 +1,5 @@
+import type { Clock } from './clock.ts'
+
 /** A scheduled action. */
 export interface Timer {
   /** Prevents every later run of the action. It may be called more than once. */
@@ -6,26 +8,11 @@ export interface Timer {
   unref(): Timer
 }
 
-/**
- * The clocks, timers and random numbers of the code that serves clients, and of the client library. Implementations:
- * {@link systemRuntime}, and the simulator's. A scheduled action never runs before the call returns.
- */
-export interface Runtime {
-  /** Monotonic time, in ms. */
-  now(): number
-  /** Wall-clock time since 1970, in ms. It may be wrong, and may jump. */
-  wall(): number
+/** The clock of the servers and of the client library, which also cancel timeouts and draw random delays. */
+export interface Runtime extends Clock {
+  after(ms: number, action: () => void): Timer
   /** Returns a number in [0, 1). It is not cryptographically secure. */
   random(): number
-  /**
-   * Runs `action` after the current turn of the event loop, when the continuations of all resolved promises have run,
-   * however deeply they are nested. A microtask would run too early, and a browser timer too late.
-   */
-  soon(action: () => void): void
-  /** Runs `action` once, after `ms`. */
-  after(ms: number, action: () => void): Timer
-  /** Runs `action` every `ms`. */
-  every(ms: number, action: () => void): Timer
 }
 
 class SystemTimer implements Timer {
@@ -61,7 +48,10 @@ export const systemRuntime: Runtime = {
   random: () => Math.random(),
   soon: typeof setImmediate === 'function' ? (action) => void setImmediate(action) : messageTurn(),
   after: (ms, action) => new SystemTimer(setTimeout(action, Math.max(ms, 0)), clearTimeout),
-  every: (ms, action) => new SystemTimer(setInterval(action, ms), clearInterval),
+  every: (ms, action) => {
+    const timer = new SystemTimer(setInterval(action, ms), clearInterval)
+    return () => timer.cancel()
+  },
 }
 
 function messageTurn(): (action: () => void) => void {

@@ -4,6 +4,7 @@ import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../core/codec/primitive
 import type { Engine } from '../../core/engine/engine.ts'
 import { ReferenceEngine } from '../../core/engine/index.ts'
 import type { Membership } from '../../core/protocol/membership.ts'
+import type { Clock } from '../base/clock.ts'
 import type { Runtime } from '../base/runtime.ts'
 import { claim, withdrawClaim } from '../execution/capabilities.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
@@ -14,7 +15,6 @@ import { Credentials } from '../tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../transport/server.ts'
 import type { Identity } from '../transport/transport.ts'
 import { formatAddress } from './base/addresses.ts'
-import type { Clock } from './base/clock.ts'
 import { SILENT, warn } from './base/logger.ts'
 import { Security } from './base/security.ts'
 import { type EpochStart, newestEpochStart } from './checkpoints/epoch-start.ts'
@@ -22,7 +22,6 @@ import { storeInitialState } from './checkpoints/initial-state.ts'
 import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-checkpoint.ts'
 import { closeDisk, type Disk } from './disk.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
-import type { EpochRunnerOptions } from './epochs/epoch-runner-options.ts'
 import { asMember, firstOf } from './identity/bootstrap-guard.ts'
 import { RUNTIME } from './identity/runtimes.ts'
 import {
@@ -118,7 +117,7 @@ async function openParts<Made>(
  * Creates the runner of a replica on the disk, network and clock of its platform. Does not start it.
  * @internal
  */
-export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions, 'linked' | 'failed'>): EpochRunner {
+export function createRunner(parts: ReplicaParts, failed: (error: Error) => void): EpochRunner {
   const { options, self, engine, server, security, disk, epochStart, platform } = parts
   const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, backlogLimitBytes, upgradeAfterMs } = options
   const initialMember = identityOf(parts)
@@ -169,7 +168,7 @@ export function createRunner(parts: ReplicaParts, hooks: Pick<EpochRunnerOptions
     },
     upgradeAfterMs,
     forwarding: options.forwarding,
-    ...hooks,
+    failed,
   })
 }
 

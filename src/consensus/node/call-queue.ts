@@ -1,8 +1,8 @@
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from '../base/abort.ts'
+import type { Clock } from '../base/clock.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
 import { isInUserCode } from '../execution/user-code.ts'
-import type { Clock } from './base/clock.ts'
 import {
   type Consistency,
   type GroupResponse,
@@ -170,7 +170,8 @@ export class CallQueue {
     for (const call of calls) {
       if (call.state === 'aborted') continue
       if (nowMs >= (call.deadlineMs as number) || hasEnded()) {
-        const { code, message } = notReady === null ? call.refusal : { code: ErrorCode.notReady, message: notReady }
+        const { code, message } =
+          notReady === null ? call.refusal : { code: ErrorCode.notReady, message: notReady.text }
         call.reject(new CommandError(code, 'refused', message))
       } else if (mayRetry) this.#submit(call)
       else this.#wait(call)

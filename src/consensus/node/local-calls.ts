@@ -1,5 +1,6 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import { type Abortable, including, NO_SIGNALS, type Signals, takeSignal } from '../base/abort.ts'
+import { type Abortable, type Signals, takeSignal } from '../base/abort.ts'
+import { pause } from '../base/clock.ts'
 import { CONSISTENCIES } from '../codec/client-messages.ts'
 import { assertBytes, assertNames, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
@@ -7,22 +8,10 @@ import type { StateMachine } from '../execution/machine.ts'
 import { onlyResult } from '../execution/results.ts'
 import { isInMachine } from '../execution/user-code.ts'
 import type { WatchPoll } from '../execution/watch.ts'
-import { type Clock, pause, realClock } from './base/clock.ts'
+import { realClock } from './base/clock.ts'
 import { SILENT, warn } from './base/logger.ts'
 import type { Consistency, GroupResponse, Requests } from './base/requests.ts'
-import { CallQueue } from './call-queue.ts'
-import { type ReplicaRequests, requestsOf } from './replica-requests.ts'
-
-const QUEUES = Symbol('queues')
-const SIGNALS = Symbol('signals')
-
-const NO_OPTIONS = {}
-
-interface Queues {
-  readonly replica: ReplicaRequests
-  readonly writes: CallQueue
-  readonly reads: CallQueue
-}
+import { CallQueue, type CallQueueOptions } from './call-queue.ts'
 
 export interface QueryOptions extends Abortable {
   /**
@@ -45,47 +34,32 @@ export type Calls<Of> = Pick<Of, Extract<keyof Of, CallName>>
 
 type CallName = 'propose' | 'query' | 'withSignal' | 'call' | 'put' | 'get' | 'delete' | 'increment' | 'transaction'
 
+type LocalCallsOptions = CallQueueOptions & { readonly replica: Requests }
+
 /** The promise API for an application that embeds a replica: each call submits one command and returns its result. */
-export abstract class LocalCalls {
-  // A view from `withSignal` inherits from its replica, so calls must not use private fields.
-  /** @internal */
-  private readonly [QUEUES]: () => Queues
-  /** @internal */
-  private readonly [SIGNALS]: Signals = NO_SIGNALS
+export class LocalCalls {
+  readonly #options: LocalCallsOptions
+  /** They are created by the first call, because each has an account in the memory budget. */
+  #queues: Readonly<Record<'writes' | 'reads', CallQueue>> | null = null
 
-  protected constructor(options: { readonly requestTimeoutMs: number; readonly ordered: boolean }, clock: Clock) {
-    const { requestTimeoutMs, ordered } = options
-    let queues: Queues | undefined
-    const create = () => {
-      const replica = requestsOf(this)
-      const common = { replica, clock, requestTimeoutMs, hasEnded: () => this.hasEnded }
-      const writes = new CallQueue({ ...common, isOrdered: ordered })
-      return { replica, writes, reads: new CallQueue({ ...common, isOrdered: false }) }
-    }
-    this[QUEUES] = () => (queues ??= create())
+  constructor(options: LocalCallsOptions) {
+    this.#options = options
   }
 
-  /** Whether the replica will never be ready again. */
-  protected abstract readonly hasEnded: boolean
-
-  /** The state machine of this replica. */
-  protected get machine(): StateMachine {
-    return this[QUEUES]().replica.machine
+  get machine(): StateMachine {
+    return this.#options.replica.machine
   }
 
-  /**
-   * Proposes one command and resolves with its result after it has executed on this replica. While the replica is not
-   * ready, as during a membership change, the call waits, up to the request timeout. Concurrent calls take effect in
-   * any order, unless the replica has the option `ordered`. With a session, the command is applied exactly once,
-   * however often and on whichever replica it is proposed.
-   *
-   * Rejects with a `CommandError` whose outcome is `refused` (this attempt was not applied) or `unknown` (the command
-   * may have been applied, or may still be). `session_expired` and `busy` from the session are `unknown`, because
-   * another copy of the request may have been applied. A call from within a state machine is refused: `bad_command`.
-   */
-  propose(command: Uint8Array, options: ProposeOptions = NO_OPTIONS): Promise<Uint8Array> {
+  #queue(name: 'writes' | 'reads'): CallQueue {
+    const options = this.#options
+    this.#queues ??= { writes: new CallQueue(options), reads: new CallQueue({ ...options, isOrdered: false }) }
+    return this.#queues[name]
+  }
+
+  /** See `Replica.propose`. */
+  propose(command: Uint8Array, options: ProposeOptions, bound: Signals): Promise<Uint8Array> {
     return unlessInMachine(async () => {
-      const [session, signals] = takeSignal(options, this[SIGNALS])
+      const [session, signals] = takeSignal(options, bound)
       const group = built(() => {
         assertBytes(command)
         assertNames('propose', session, ['session', 'first', 'acknowledged', 'signal'])
@@ -93,35 +67,23 @@ export abstract class LocalCalls {
         // Encoding copies the command, so the caller may reuse its buffer.
         return encodeGroup([command], hasSession ? (session as GroupOptions) : undefined)
       })
-      return await this[QUEUES]().writes.call(group, { signals })
+      return await this.#queue('writes').call(group, { signals })
     })
   }
 
-  /**
-   * Runs a read-only command and resolves with its result. Waits like {@link propose}. Rejects with a `CommandError`,
-   * with code `bad_command` if the footprint of the command has a written key; nothing is applied then.
-   */
-  query(command: Uint8Array, options: QueryOptions = NO_OPTIONS): Promise<Uint8Array> {
+  /** See `Replica.query`. */
+  query(command: Uint8Array, options: QueryOptions, bound: Signals): Promise<Uint8Array> {
     return unlessInMachine(async () => {
-      const [rest, signals] = takeSignal(options, this[SIGNALS])
+      const [rest, signals] = takeSignal(options, bound)
       const group = built(() => {
         assertBytes(command)
         assertQuery(rest)
         return encodeGroup([command])
       })
-      const { replica, reads } = this[QUEUES]()
+      const { replica } = this.#options
       const { consistency = 'linearizable', token = consistency === 'min' ? replica.token : '' } = rest
-      return await reads.call(group, { signals, read: { consistency, token } })
+      return await this.#queue('reads').call(group, { signals, read: { consistency, token } })
     })
-  }
-
-  /**
-   * Returns the calls of this replica, bound to a signal. Once it aborts, they reject with a `CommandError` with code
-   * `aborted` and the signal's reason as its `cause`. The outcome is `unknown` for a write that was already proposed,
-   * which is not withdrawn, and otherwise `refused`.
-   */
-  withSignal(signal: AbortSignal): Calls<this> {
-    return Object.create(this, { [SIGNALS]: { value: including(this[SIGNALS], signal) } })
   }
 }
 

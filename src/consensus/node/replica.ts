@@ -1,32 +1,23 @@
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import { FORMAT_VERSION } from '../../core/codec/primitives/limits.ts'
-import { clusterVersionText, isSameClusterVersion, MIN_CLUSTER_VERSION } from '../../core/protocol/cluster-version.ts'
-import { VERSION } from '../base/version.ts'
+import { including, NO_SIGNALS, type Signals } from '../base/abort.ts'
+import { type Clock, pause } from '../base/clock.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { isInUserCode } from '../execution/user-code.ts'
 import { Watch, type WatchOptions } from '../execution/watch.ts'
-import { type Metrics, statusOf } from '../metrics/metrics.ts'
+import type { Metrics } from '../metrics/metrics.ts'
 import type { ChosenServer } from '../transport/server.ts'
 import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
-import { whyNotAdvertised } from './base/addresses.ts'
-import { type Clock, pause } from './base/clock.ts'
 import { DRAIN_TIMEOUT_MS } from './base/drain.ts'
 import { warn } from './base/logger.ts'
-import type { Backup, ChangeRequest, Members, QuickStatus, Status } from './base/requests.ts'
+import type { Backup, ChangeRequest, Members, Status } from './base/requests.ts'
+import { REQUESTS, type Requests } from './base/requests.ts'
 import type { Security } from './base/security.ts'
-import { ClientUrls } from './client-urls.ts'
-import { LAGGING } from './clients/reads/readiness.ts'
-import { MEMORY_FULL } from './clients/writes/groups/memory-limit.ts'
-import { JOURNAL_FULL, NEARLY_FULL } from './clients/writes/groups/write-limits.ts'
 import type { Disk } from './disk.ts'
-import { checkedChange } from './epochs/changes.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'
-import { RUNTIME, runtimeWarnings } from './identity/runtimes.ts'
-import { askReplica, LocalCalls } from './local-calls.ts'
+import { askReplica, type Calls, LocalCalls, type ProposeOptions, type QueryOptions } from './local-calls.ts'
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
-import { ReadinessLog } from './readiness-log.ts'
-import { registerRequests } from './replica-requests.ts'
+import { ReplicaService } from './service.ts'
 import type { AnyMachine, IfWatchable } from './support.ts'
 
 /** The polling interval of {@link Replica.ready}. */
@@ -41,11 +32,13 @@ const REASON_MS = 1000
 /** The interval between checks for new secrets, and for a new or expiring certificate. */
 const SECURITY_MS = 5000
 
-/** The status warning after a final backup. */
-const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos resume` to accept writes again'
+const CALLS = Symbol('calls')
+const SIGNALS = Symbol('signals')
+
+const NO_OPTIONS = {}
 
 /** One replica of a replicated state machine. It accepts commands and returns their results once they have executed. */
-export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCalls {
+export class Replica<Machine extends StateMachine = AnyMachine> {
   readonly #options: ResolvedOptions
   readonly #clock: Clock
   /** Null for durability "memory". */
@@ -53,12 +46,12 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
   readonly #runner: EpochRunner
   readonly #server: ChosenServer
   readonly #security: Security
-  readonly #urls: ClientUrls
-  /** The runtime that each peer has last announced, by id. */
-  readonly #runtimes = new Map<number, string | undefined>()
-  readonly #readinessLog: ReadinessLog
-  /** The last observed value of {@link notReady}. */
-  #reason: string | null | undefined
+  readonly #service: ReplicaService
+  // A view from `withSignal` inherits from its replica, so calls must not use private fields.
+  /** @internal */
+  private readonly [CALLS]: LocalCalls
+  /** @internal */
+  private readonly [SIGNALS]: Signals = NO_SIGNALS
   #stopTimers: () => void = () => {}
   #starting: Promise<void> | null = null
   #closing: Promise<void> | null = null
@@ -88,41 +81,72 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
 
   protected constructor(parts: ReplicaParts) {
     const { options, server, security, disk, clock } = parts
-    super(options, clock)
     this.#clock = clock
     this.#options = options
-    this.#readinessLog = new ReadinessLog(options.logger)
     this.#server = server
     this.#security = security
     this.#disk = disk
-    this.#urls = new ClientUrls(() => this.id, options.clientUrl)
-    let loggedWarning: string | null = null
-    this.#runner = createRunner(parts, {
-      linked: (peer, { clientUrl, runtime }) => {
-        this.#runtimes.set(peer, runtime)
-        this.#urls.learn(peer, whyNotAdvertised(clientUrl) === null ? clientUrl : '')
-        const warning = this.#runner.changeWarning
-        if (warning !== null && warning !== loggedWarning) options.logger.warn({}, warning)
-        loggedWarning = warning
-      },
-      failed: (error) => {
-        this.#failure = error
-        void this.close().finally(() => options.onFailure(error))
-      },
+    this.#runner = createRunner(parts, (error) => {
+      this.#failure = error
+      void this.close().finally(() => options.onFailure(error))
     })
-    registerRequests(this, {
-      runner: this.#runner,
-      machine: options.machine,
-      security,
-      clientUrl: options.clientUrl,
-      clientUrls: () => this.#urls.list(this.#runner.members),
-      quickStatus: () => this.#quickStatus(),
+    this.#service = new ReplicaService(this.#runner, { ...options, security, server: server.kind })
+    this[CALLS] = new LocalCalls({
+      replica: this.#service,
+      clock,
+      requestTimeoutMs: options.requestTimeoutMs,
+      isOrdered: options.ordered,
+      hasEnded: () => this.#closing !== null || this.#runner.isLeaving,
     })
+  }
+
+  /**
+   * What the servers use this replica through; see `requestsOf`. A view from {@link withSignal} cannot be served.
+   * @internal
+   */
+  get [REQUESTS](): Requests | undefined {
+    return #service in this ? this.#service : undefined
+  }
+
+  /** The state machine of this replica. */
+  protected get machine(): StateMachine {
+    return this[CALLS].machine
+  }
+
+  /**
+   * Proposes one command and resolves with its result after it has executed on this replica. While the replica is not
+   * ready, as during a membership change, the call waits, up to the request timeout. Concurrent calls take effect in
+   * any order, unless the replica has the option `ordered`. With a session, the command is applied exactly once,
+   * however often and on whichever replica it is proposed.
+   *
+   * Rejects with a `CommandError` whose outcome is `refused` (this attempt was not applied) or `unknown` (the command
+   * may have been applied, or may still be). `session_expired` and `busy` from the session are `unknown`, because
+   * another copy of the request may have been applied. A call from within a state machine is refused: `bad_command`.
+   */
+  propose(command: Uint8Array, options: ProposeOptions = NO_OPTIONS): Promise<Uint8Array> {
+    return this[CALLS].propose(command, options, this[SIGNALS])
+  }
+
+  /**
+   * Runs a read-only command and resolves with its result. Waits like {@link propose}. Rejects with a `CommandError`,
+   * with code `bad_command` if the footprint of the command has a written key; nothing is applied then.
+   */
+  query(command: Uint8Array, options: QueryOptions = NO_OPTIONS): Promise<Uint8Array> {
+    return this[CALLS].query(command, options, this[SIGNALS])
+  }
+
+  /**
+   * Returns the calls of this replica, bound to a signal. Once it aborts, they reject with a `CommandError` with code
+   * `aborted` and the signal's reason as its `cause`. The outcome is `unknown` for a write that was already proposed,
+   * which is not withdrawn, and otherwise `refused`.
+   */
+  withSignal(signal: AbortSignal): Calls<this> {
+    return Object.create(this, { [SIGNALS]: { value: including(this[SIGNALS], signal) } })
   }
 
   /** The member id; null until the replica has joined a cluster. */
   get id(): number | null {
-    return this.#runner.members === null ? null : this.#runner.id
+    return this.#service.id
   }
 
   /**
@@ -143,12 +167,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
 
   /** Null if the replica is ready to serve clients; otherwise the reason why it is not. */
   get notReady(): string | null {
-    const reason = this.#runner.notReady
-    if (reason !== this.#reason && this.#closing === null) {
-      this.#reason = reason
-      this.#readinessLog.update(reason)
-    }
-    return reason
+    return this.#service.notReady?.text ?? null
   }
 
   /** Replays the journal, then listens and connects. Idempotent; {@link open} calls it. */
@@ -205,10 +224,6 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     }
   }
 
-  protected get hasEnded(): boolean {
-    return this.#closing !== null || this.#runner.isLeaving
-  }
-
   #ended(): EpaxosError {
     const cause = this.#failure
     if (cause === null) return new EpaxosError(ErrorCode.closed, 'the replica is closed')
@@ -252,31 +267,12 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
    * `EpaxosError`: `not_ready`, `not_found` for durability "memory", `disk_full`, `storage`, or `closed`.
    */
   backup(): Promise<Backup> {
-    return this.#runner.backup(new Date().toISOString())
+    return this.#service.backup()
   }
 
   /** Returns the membership, even if the replica is not ready. */
   members(): Members {
-    const {
-      epoch = 0,
-      nextId = 0,
-      isReadOnly = false,
-      clusterVersion = MIN_CLUSTER_VERSION,
-      members = [],
-    } = this.#runner.members ?? {}
-    return {
-      epoch,
-      nextId,
-      leaving: this.#runner.isLeaving,
-      readOnly: isReadOnly,
-      clusterVersion,
-      members: members.map(({ id, address }) => ({
-        id,
-        address,
-        client: this.#urls.of(id),
-        up: id === this.id || this.#runner.isUp(id),
-      })),
-    }
+    return this.#service.members()
   }
 
   /**
@@ -287,9 +283,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
    *
    * @param force apply the change even if fewer than a quorum of the new members are up
    */
-  async change(change: ChangeRequest, force = false): Promise<Members> {
-    await this.#runner.change(checkedChange(change, force), force)
-    return this.members()
+  change(change: ChangeRequest, force = false): Promise<Members> {
+    return this.#service.change(change, force)
   }
 
   /**
@@ -297,86 +292,17 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
    * `EpaxosError` with code `configuration` unless `bytes` is null or a positive integer.
    */
   setMemoryLimit(bytes: number | null): void {
-    if (bytes !== null && !(Number.isInteger(bytes) && bytes > 0)) {
-      throw new EpaxosError(ErrorCode.configuration, `invalid memory limit: must be a positive integer, got ${bytes}`)
-    }
-    this.#runner.memoryLimit.setOwn(bytes)
+    this.#service.setMemoryLimit(bytes)
   }
 
   /** Returns what `epaxos status` shows. Unless the machine has `checksums`, it hashes a snapshot of up to 256 KiB. */
   status(): Status {
-    return { ...this.#quickStatus(), stateHash: this.#stateHash }
-  }
-
-  /** An exception from the state machine must not hide the rest of the status or crash the server. */
-  get #stateHash(): string {
-    if (this.#machineClosing !== null && this.#options.machine.lifecycle !== undefined) return ''
-    try {
-      return this.#runner.stateHash
-    } catch {
-      return ''
-    }
-  }
-
-  #quickStatus(): QuickStatus {
-    const { cluster, durability, engine } = this.#options
-    const metrics = this.metrics()
-    const { members, clusterVersion } = this.members()
-    return {
-      id: this.id,
-      cluster,
-      clusterId: this.clusterId,
-      version: VERSION,
-      format: FORMAT_VERSION,
-      clusterVersion,
-      ready: this.notReady === null,
-      reason: this.notReady ?? '',
-      replicas: members.map(({ id, client, up }) => ({ id, client, up })),
-      ...statusOf(metrics),
-      roundTripMs: metrics.roundTripMs,
-      durability,
-      engine,
-      server: this.#server.kind,
-      ...this.#security.status,
-      warnings: this.#warningsOf(metrics),
-    }
-  }
-
-  #warningsOf({ nearlyFull, full, journalFull, memoryFull, lagging }: Metrics): string[] {
-    const isReadOnly = this.#runner.members?.isReadOnly === true
-    const refusesWrites = nearlyFull === 1 && full === 0
-    const warnings = [...this.#runner.stateWarnings, ...this.#security.warnings, ...(isReadOnly ? [READ_ONLY] : [])]
-    const { changeWarning, timeWarnings, memoryLimit } = this.#runner
-    const runtimeOf = (id: number) => (id === this.id ? RUNTIME : this.#runtimes.get(id))
-    warnings.push(...timeWarnings, ...runtimeWarnings(this.#runner.members, runtimeOf))
-    if (changeWarning !== null) warnings.push(changeWarning)
-    if (lagging === 1) warnings.push(LAGGING)
-    if (memoryLimit.warning !== null) warnings.push(memoryLimit.warning)
-    if (journalFull === 1) warnings.push(JOURNAL_FULL)
-    if (memoryFull === 1) warnings.push(MEMORY_FULL)
-    return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
-  }
-
-  /** Warns while some members support a newer version than the cluster uses. */
-  get #upgradeWarnings(): string[] {
-    const { members, upgrade } = this.#runner
-    // A cluster cannot upgrade before its bootstrap.
-    if (members === null || this.clusterId === null || isSameClusterVersion(upgrade.highest, members.clusterVersion))
-      return []
-    const lacking = upgrade.lacking.map(({ id, address }) => `replica ${id} (${address})`)
-    const todo =
-      lacking.length === 0
-        ? 'run `epaxos upgrade`, or wait for the automatic upgrade (by default after a day)'
-        : `first start the new version on ${lacking.join(', ')}`
-    const [current, highest] = [clusterVersionText(members.clusterVersion), clusterVersionText(upgrade.highest)]
-    return [`the cluster is at ${current} and can be upgraded to ${highest}: ${todo}`]
+    return this.#service.status()
   }
 
   /** Returns the current metrics, as served by `GET /metrics`. */
   metrics(): Metrics {
-    const certificateExpiresAtMs = this.#security.tls?.expiresAtMs ?? null
-    const { metrics, requests, budget } = this.#runner
-    return { ...metrics, ...requests.responses.metrics, ...budget.metrics, certificateExpiresAtMs }
+    return this.#service.metrics()
   }
 
   /**
@@ -400,14 +326,14 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
     /** The last epoch in which another member could take the clients. */
     let epoch: number | undefined
     const mayMoveClients = () => {
-      const hasSuccessor = this.notReady === null && !runner.forWrites.includes(runner.id)
+      const hasSuccessor = this.notReady === null && !runner.cluster.forWrites.includes(runner.id)
       if (hasSuccessor) epoch = runner.members?.epoch
       if (hasSuccessor || epoch === undefined || runner.isLeaving) return hasSuccessor
       // No member is ready during a membership change, which is no reason to interrupt the running jobs.
       return epoch !== runner.members?.epoch || !runner.member.options.epochs.isOpen
     }
     const isMember = () => this.#failure === null && this.#closing === null && !runner.isLeaving
-    await runner.drain.run(timeoutMs, this.#clock, mayMoveClients, isMember)
+    await runner.shared.drain.run(timeoutMs, this.#clock, mayMoveClients, isMember)
   }
 
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
@@ -436,6 +362,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends LocalCal
 
   #closeMachine(): Promise<void> {
     const { machine, logger } = this.#options
+    this.#service.isMachineClosed = machine.lifecycle !== undefined
     this.#machineClosing ??= closeMachine(machine, (message) => warn(logger, message))
     return this.#machineClosing
   }

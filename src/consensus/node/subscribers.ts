@@ -1,4 +1,4 @@
-import { type Runtime, systemRuntime, type Timer } from '../base/runtime.ts'
+import { type Runtime, systemRuntime } from '../base/runtime.ts'
 import type { Requests } from './base/requests.ts'
 
 /**
@@ -32,7 +32,7 @@ export class Subscribers {
   readonly #runtime: Runtime
   readonly #open = new Map<object, Subscriber>()
   #readyMs = 0
-  #timer: Timer | undefined
+  #stopChecks: (() => void) | undefined
 
   constructor(replica: Pick<Requests, 'notReady'>, runtime: Runtime = systemRuntime) {
     this.#replica = replica
@@ -48,14 +48,14 @@ export class Subscribers {
   add(subscriber: object, end: () => void): void {
     if (this.#open.has(subscriber)) return
     this.#open.set(subscriber, { sinceMs: this.#runtime.now(), timeoutMs: jitteredDelayMs(this.#runtime), end })
-    this.#timer ??= this.#runtime.every(CHECK_MS, () => this.#check())
+    this.#stopChecks ??= this.#runtime.every(CHECK_MS, () => this.#check())
   }
 
   delete(subscriber: object): void {
     this.#open.delete(subscriber)
     if (this.#open.size > 0) return
-    this.#timer?.cancel()
-    this.#timer = undefined
+    this.#stopChecks?.()
+    this.#stopChecks = undefined
   }
 
   #check(): void {

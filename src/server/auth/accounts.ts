@@ -3,13 +3,19 @@ import { GroupReader } from '../../consensus/execution/group-reader.ts'
 import { GROUP_HEADER_BYTES, GroupKind, OPENED_MARK } from '../../consensus/execution/groups.ts'
 import { decodeWatch, isWatch } from '../../consensus/execution/watch.ts'
 import { type Logger, SILENT } from '../../consensus/node/base/logger.ts'
-import { type ReadMode, type Requester, type Respond, refusalBy } from '../../consensus/node/base/requests.ts'
+import {
+  type ReadMode,
+  type Requester,
+  type Requests,
+  type Respond,
+  refusalBy,
+} from '../../consensus/node/base/requests.ts'
 import { acceptedSecrets, type Secrets } from '../../consensus/tls/secrets.ts'
 import { writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { mayDo } from '../../store/commands/permission.ts'
 import { ALL_ROLES, grantText, NO_ROLES, Role, type Roles } from '../../store/encoding/roles.ts'
-import type { StoreRequests } from '../../store/requests.ts'
+import { localKeys, localUsers } from '../../store/requests.ts'
 import {
   type Credentials,
   type Exchange,
@@ -18,7 +24,7 @@ import {
   SALT_BYTES,
   verifyProof,
 } from '../../store/users/credentials.ts'
-import { DEFAULT_USER, type User } from '../../store/users/users.ts'
+import { DEFAULT_USER, type User, type Users } from '../../store/users/users.ts'
 import { LoginThrottle, Passwords } from './passwords.ts'
 
 const ZERO_KEY = new Uint8Array(KEY_BYTES)
@@ -33,7 +39,8 @@ export class Accounts {
   readonly anonymous: Principal
   /** The principal of a client that knows the secret. */
   readonly administrator: Principal
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
+  readonly #users: Users | null
   readonly #attempts = new LoginThrottle()
   readonly #passwords = new Passwords()
   /**
@@ -45,12 +52,13 @@ export class Accounts {
   readonly #logger: Logger
   #changes = 0
   /** The users as of the last {@link refresh}. */
-  #users: ReadonlyMap<string, User> = new Map()
+  #loggedUsers: ReadonlyMap<string, User> = new Map()
   #wasReady = false
 
   /** @param logger receives user changes and hashing failures */
-  constructor(replica: StoreRequests, secret: Secrets, logger: Logger = SILENT) {
+  constructor(replica: Requests, secret: Secrets, logger: Logger = SILENT) {
     this.#replica = replica
+    this.#users = localUsers(replica)
     this.#logger = logger
     this.secret = new Secret(secret)
     this.anonymous = new Principal(replica, null, () => this.isOpen)
@@ -59,7 +67,7 @@ export class Accounts {
 
   /** Whether every client that reaches the port has full access. */
   get isOpen(): boolean {
-    return !this.secret.isNeeded && (this.#replica.users?.size ?? 0) === 0
+    return !this.secret.isNeeded && (this.#users?.size ?? 0) === 0
   }
 
   /** The principal, if this password was already verified from this network; otherwise null: call {@link login}. */
@@ -133,7 +141,7 @@ export class Accounts {
    * @param roles the user's new roles; null if the user is removed
    */
   checkChange(name: string, roles: Roles | null): void {
-    const others = [...(this.#replica.users?.all.values() ?? [])].filter((user) => user.name !== name)
+    const others = [...(this.#users?.all.values() ?? [])].filter((user) => user.name !== name)
     const left = [...others.map((user) => user.roles), ...(roles === null ? [] : [roles])]
     if (this.secret.isNeeded || left.length === 0 || left.some((each) => each.has(Role.admin))) return
     const why = 'without a secret, at least one user must have the admin role for all keys'
@@ -150,7 +158,7 @@ export class Accounts {
 
   /** Logs user changes and notifies the listeners of invalid principals. Call it after each turn of the replica. */
   refresh(): void {
-    const { users } = this.#replica
+    const users = this.#users
     if (users === null || users.changes === this.#changes) return
     this.#changes = users.changes
     this.#logChanges(users.all)
@@ -163,8 +171,8 @@ export class Accounts {
 
   /** Logs the changes of users, except those replayed at startup. */
   #logChanges(users: ReadonlyMap<string, User>): void {
-    const before = this.#users
-    this.#users = users
+    const before = this.#loggedUsers
+    this.#loggedUsers = users
     this.#wasReady ||= this.#replica.notReady === null
     if (!this.#wasReady) return
     for (const [name, user] of users) {
@@ -177,7 +185,7 @@ export class Accounts {
 
   /** The user, if its password was already verified from this network. */
   #knownFrom(network: string, name: string): User | undefined {
-    const user = this.#replica.users?.find(name)
+    const user = this.#users?.find(name)
     return user !== undefined && this.#knownNetworks.get(user.credentials)?.has(network) === true ? user : undefined
   }
 
@@ -186,15 +194,16 @@ export class Accounts {
   }
 
   #find(name: string): User | undefined {
-    const { users, notReady } = this.#replica
+    const users = this.#users
+    const { notReady } = this.#replica
     const user = users?.find(name)
-    if (user === undefined && notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
+    if (user === undefined && notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady.text)
     return user
   }
 
   /** Credentials for an unknown user. They are the same on all replicas, which prevents user enumeration. */
   #decoyCredentials(name: string): Credentials {
-    const seed = this.#replica.users?.seed ?? ZERO_KEY
+    const seed = this.#users?.seed ?? ZERO_KEY
     const salt = createHmac('sha256', seed).update(name).digest().subarray(0, SALT_BYTES)
     return { salt, iterations: ITERATIONS, storedKey: ZERO_KEY, serverKey: ZERO_KEY }
   }
@@ -253,12 +262,14 @@ const reader = new GroupReader()
 export class Principal {
   /** Null for a client that knows the secret, and for an unauthenticated client. */
   readonly user: User | null
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
+  readonly #users: Users | null
   readonly #isTrusted: () => boolean
 
   /** @param isTrusted whether a principal without a user has full access */
-  constructor(replica: StoreRequests, user: User | null, isTrusted: () => boolean = () => false) {
+  constructor(replica: Requests, user: User | null, isTrusted: () => boolean = () => false) {
     this.#replica = replica
+    this.#users = localUsers(replica)
     this.user = user
     this.#isTrusted = isTrusted
   }
@@ -271,12 +282,12 @@ export class Principal {
   get roles(): Roles {
     const { user } = this
     if (user === null) return this.#isTrusted() ? ALL_ROLES : NO_ROLES
-    return this.#replica.users?.find(user.name) === user ? user.roles : NO_ROLES
+    return this.#users?.find(user.name) === user ? user.roles : NO_ROLES
   }
 
   /** False if the client is not authenticated, or its user has been changed or removed. */
   get isValid(): boolean {
-    return this.user === null ? this.#isTrusted() : this.#replica.users?.find(this.user.name) === this.user
+    return this.user === null ? this.#isTrusted() : this.#users?.find(this.user.name) === this.user
   }
 
   /** Whether the principal has the admin role for any prefix. */
@@ -296,7 +307,7 @@ export class Principal {
 
   /** Whether the principal may run a command of the key-value store. Throws if the command is invalid. */
   may(command: Uint8Array): boolean {
-    return mayDo(this.roles, command, 0, command.length, this.#replica.users, this.#replica.keys?.calls)
+    return mayDo(this.roles, command, 0, command.length, this.#users, localKeys(this.#replica)?.calls)
   }
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
@@ -337,7 +348,7 @@ export class Principal {
     const isKnown =
       reader.kind === GroupKind.commands || reader.kind === GroupKind.open || reader.kind === GroupKind.expire
     if (!isKnown || roles === NO_ROLES) throw forbidden(this.name)
-    const { users, keys } = this.#replica
+    const [users, keys] = [this.#users, localKeys(this.#replica)]
     while (reader.next()) {
       const { commandStart, commandEnd } = reader
       if (!mayDo(roles, group, commandStart, commandEnd, users, keys?.calls)) throw forbidden(this.name)

@@ -1,7 +1,7 @@
 import { isIP } from 'node:net'
 import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/addresses.ts'
+import type { Requests } from '../../consensus/node/base/requests.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import type { StoreRequests } from '../../store/requests.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
 import type { HttpReply } from './exchange.ts'
 import type { Head } from './request.ts'
@@ -23,13 +23,7 @@ export class Access {
   readonly openPaths: readonly string[]
 
   /** Throws an `EpaxosError` with code `configuration` for an invalid origin, or a path that cannot be open. */
-  constructor(
-    replica: StoreRequests,
-    accounts: Accounts,
-    host: string,
-    origins: readonly string[],
-    openPaths = OPEN_PATHS,
-  ) {
+  constructor(replica: Requests, accounts: Accounts, host: string, origins: readonly string[], openPaths = OPEN_PATHS) {
     const wrong = openPaths.find((path) => !OPENABLE.includes(path))
     if (wrong !== undefined)
       throw new EpaxosError(

@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs'
 import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get as getSecure } from 'node:https'
 import { json } from 'node:stream/consumers'
+import type { Requests } from '../../consensus/node/base/requests.ts'
 import type { InstanceEvent } from '../../consensus/trace/events.ts'
 import { ErrorCode } from '../../core/base/errors.ts'
-import type { StoreRequests } from '../../store/requests.ts'
 import { notConnectedTo } from '../../tools/dashboard/verdict.ts'
 import { type Packed, pack, type ReplicaStatus, type StreamEvent } from '../../tools/dashboard/wire.ts'
 import { builtPages } from './built-pages.ts'
@@ -38,7 +38,7 @@ interface Page {
  * encoded once for all viewers. Without viewers, no events are produced and no peers are queried.
  */
 export class Diagnostics {
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
   readonly #peers: PeerQueries
   readonly #viewers = new Set<Viewer>()
   #steps: Packed[] = []
@@ -46,7 +46,7 @@ export class Diagnostics {
   #stop: () => void = () => {}
   #page: Page | null = null
 
-  constructor(replica: StoreRequests) {
+  constructor(replica: Requests) {
     this.#replica = replica
     this.#peers = new PeerQueries(replica, (query) =>
       (query as { what?: unknown } | null)?.what === STATUS ? shownStatus(replica) : accountFor(replica, query),
@@ -156,7 +156,7 @@ export class Diagnostics {
 }
 
 /** The status that viewers see. Every member is queried for it once a second, so it must be cheap. */
-export function shownStatus(replica: StoreRequests): ReplicaStatus {
+export function shownStatus(replica: Requests): ReplicaStatus {
   const { id, ready, reason, epoch, replicas, roundTripMs, counts, ...others } = replica.quickStatus()
   const { fast, slow, recovered, commands } = counts
   const { journalWriteMs, oldestUncommittedMs, executed, memory, warnings } = others
@@ -213,7 +213,7 @@ const QUERY_TIMEOUT_MS = 500
  * Queries `/readyz` of the members that appear to be down, and returns their states by id: a member whose disk is full
  * is silent to its peers, but still responds to clients. The secret is not sent. Never rejects.
  */
-export async function statesOfSilent(replica: StoreRequests): Promise<Record<string, string>> {
+export async function statesOfSilent(replica: Requests): Promise<Record<string, string>> {
   const states: Record<string, string> = {}
   const ask = async (id: number, client: string) => {
     try {

@@ -9,7 +9,7 @@ import {
   readChanges,
   type WatchPoll,
 } from '../../consensus/execution/watch.ts'
-import type { Consistency, GroupResponse, Respond } from '../../consensus/node/base/requests.ts'
+import type { Consistency, GroupResponse, Requests, Respond } from '../../consensus/node/base/requests.ts'
 import { askReplica } from '../../consensus/node/local-calls.ts'
 import { jitteredDelayMs, type Subscribers } from '../../consensus/node/subscribers.ts'
 import { CallError, CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -42,7 +42,6 @@ import {
 } from '../../store/encoding/queries.ts'
 import { jsonCall } from '../../store/json/call.ts'
 import { TYPES } from '../../store/keyspace/collection.ts'
-import type { StoreRequests } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { ContentType, type HttpReply } from './exchange.ts'
 import { changeJson, jsonBytes, parseJson, parseTransaction, transactionJson } from './json.ts'
@@ -62,7 +61,7 @@ import {
 
 /** One HTTP request, with the context that its asynchronous handlers need. */
 export interface HttpCall {
-  readonly replica: StoreRequests
+  readonly replica: Requests
   readonly principal: Principal
   readonly reply: HttpReply
   readonly head: Head
@@ -313,7 +312,7 @@ export function watchOf(query: string, last: string): WatchRequest {
  */
 export async function sendChanges(
   reply: HttpReply,
-  replica: Pick<StoreRequests, 'read'>,
+  replica: Pick<Requests, 'read'>,
   asked: WatchRequest,
   listeners: Subscribers,
 ): Promise<void> {

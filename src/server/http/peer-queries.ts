@@ -1,7 +1,6 @@
 import { randomInt } from 'node:crypto'
-import { MAX_NOTICE_BYTES } from '../../consensus/node/base/requests.ts'
+import { MAX_NOTICE_BYTES, type Requests } from '../../consensus/node/base/requests.ts'
 import type { InstanceReport } from '../../consensus/trace/events.ts'
-import type { StoreRequests } from '../../store/requests.ts'
 import type { InstanceTraces } from '../../tools/dashboard/explanation.ts'
 import { fieldsOf, keyPart, malformed } from './request.ts'
 
@@ -37,7 +36,7 @@ export interface PeerResponses {
  * served by one replica can then show the others' state without their addresses or a route to them.
  */
 export class PeerQueries {
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
   readonly #handler: (query: unknown) => unknown
   readonly #open = new Map<number, PendingQuery>()
   /** Query ids start at a random value, because all ports of a replica receive the same responses. */
@@ -45,7 +44,7 @@ export class PeerQueries {
   #end: () => void = () => {}
 
   /** @param handler computes this replica's response to any query; if it throws, the response is null */
-  constructor(replica: StoreRequests, handler: (query: unknown) => unknown) {
+  constructor(replica: Requests, handler: (query: unknown) => unknown) {
     this.#replica = replica
     this.#handler = handler
   }
@@ -161,7 +160,7 @@ export function instancesOf(name: string, query: string): InstancesRequest {
  * silent.
  */
 export async function historiesOf(
-  replica: StoreRequests,
+  replica: Requests,
   peers: PeerQueries,
   request: InstancesRequest,
 ): Promise<InstanceTraces> {
@@ -186,7 +185,7 @@ export async function historiesOf(
 }
 
 /** Returns null for an invalid query, and for one about another epoch, whose rows and slots mean other instances. */
-export function accountFor(replica: StoreRequests, query: unknown): InstanceReport | null {
+export function accountFor(replica: Requests, query: unknown): InstanceReport | null {
   const { what, epoch, row, slot } = query as HistoryQuery
   if (what !== 'life' || epoch !== replica.members().epoch) return null
   const isOne = Number.isSafeInteger(row) && Number.isSafeInteger(slot) && slot > 0

@@ -1,10 +1,11 @@
 import { readToken } from '../../consensus/codec/token.ts'
 import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
+import type { Requests } from '../../consensus/node/base/requests.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { Role } from '../../store/encoding/roles.ts'
-import type { StoreRequests } from '../../store/requests.ts'
+import { localUsers } from '../../store/requests.ts'
 import { type Accounts, Principal } from '../auth/accounts.ts'
 import { type Access, handleCors } from './access.ts'
 import { browseKey } from './browse-route.ts'
@@ -55,7 +56,7 @@ const HEALTH_CHECKS: readonly string[] = ['livez', 'readyz', 'metrics']
 
 /** The parts of the client port that the routes use. */
 interface ClientPort {
-  readonly replica: StoreRequests
+  readonly replica: Requests
   readonly accounts: Accounts
   readonly access: Access
   readonly diagnostics: Diagnostics
@@ -70,7 +71,7 @@ interface ClientPort {
 /** The HTTP routes of the client port: the key-value API and the operator endpoints. */
 export class Routes {
   readonly #port: ClientPort
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
   readonly #listeners: Subscribers
   /** The number of backups being created or downloaded. */
   #backups = 0
@@ -127,7 +128,7 @@ export class Routes {
         Allow: allowed,
       })
     }
-    if (isOfStore && replica.users === null) {
+    if (isOfStore && localUsers(replica) === null) {
       throw new EpaxosError(
         ErrorCode.notFound,
         'path not found: the state machine of this cluster is not a key-value store',
@@ -169,7 +170,7 @@ export class Routes {
     if (target.name === 'metrics') return void this.#metrics(reply)
     if (target.name === 'members' && method !== 'post') return reply.json(this.#replica.members())
     const { notReady } = this.#replica
-    if (notReady !== null) return reply.refuse(ErrorCode.notReady, notReady)
+    if (notReady !== null) return reply.refuse(ErrorCode.notReady, notReady.text)
     if (target.name === 'readyz') return this.#ready(reply, isForWrites)
     if (target.name === 'backup') return void this.#backup(call)
     if (target.name === 'users') return listUsers(call)

@@ -7,6 +7,7 @@ import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import { isLoopback } from '../../consensus/node/base/addresses.ts'
 import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger } from '../../consensus/node/base/logger.ts'
+import { type Requests, requestsOf } from '../../consensus/node/base/requests.ts'
 import { checkedSecrets } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
 import type { SecretFile, Secrets } from '../../consensus/tls/secrets.ts'
@@ -14,7 +15,6 @@ import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { WsAcceptor } from '../../consensus/transport/ws-acceptor.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import { type StoreRequests, storeRequestsOf } from '../../store/requests.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { hangUpOnOutage } from '../outages.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
@@ -111,9 +111,9 @@ export interface ClientServer {
  */
 export function serveClients(replica: Replica, options: ServeOptions): Promise<ClientServer>
 /** @internal */
-export function serveClients(replica: Replica | StoreRequests, options: ServeOptions): Promise<ClientServer>
-export async function serveClients(given: Replica | StoreRequests, options: ServeOptions): Promise<ClientServer> {
-  const replica = storeRequestsOf(given)
+export function serveClients(replica: Replica | Requests, options: ServeOptions): Promise<ClientServer>
+export async function serveClients(given: Replica | Requests, options: ServeOptions): Promise<ClientServer> {
+  const replica = requestsOf(given)
   assertNames('a server', options, OPTIONS, ErrorCode.configuration)
   const { host, port: wanted } = options
   if (typeof host !== 'string' || !(wanted >= 0 && wanted <= 65_535)) {
@@ -140,7 +140,7 @@ const CLOSE_MS = 200
 
 /** Node's own parser reads plain HTTP; `ws` takes over the requests for the clients' WebSocket. */
 class ClientPort {
-  readonly replica: StoreRequests
+  readonly replica: Requests
   readonly accounts: Accounts
   readonly access: Access
   readonly diagnostics: Diagnostics
@@ -164,7 +164,7 @@ class ClientPort {
   #beyondLimit = 0
   #warnedAtMs = Number.NEGATIVE_INFINITY
 
-  constructor(replica: StoreRequests, options: ServeOptions & { readonly secret: Secrets }) {
+  constructor(replica: Requests, options: ServeOptions & { readonly secret: Secrets }) {
     const { host, allowedOrigins = [], openPaths, secret, isPrepared = () => true } = options
     const logger = guardedLogger(options.logger)
     this.#options = options

@@ -5,6 +5,7 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ResultOutcome, readResult } from '../../store/encoding/command-results.ts'
 import { sizesCommand } from '../../store/encoding/queries.ts'
 import { grantText, parseGrant, Roles } from '../../store/encoding/roles.ts'
+import { localUsers } from '../../store/requests.ts'
 import { type Credentials, ITERATIONS, KEY_BYTES, SALT_BYTES } from '../../store/users/credentials.ts'
 import { deleteUserCommand, MAX_USERS, putUserCommand, type User } from '../../store/users/users.ts'
 import type { Accounts } from '../auth/accounts.ts'
@@ -25,7 +26,7 @@ export function listUsers(call: HttpCall): void {
   if (!principal.isAdmin)
     throw new EpaxosError(ErrorCode.forbidden, 'permission denied: listing users requires the admin role')
   afterReadBarrier(call, () => {
-    const users = [...(replica.users?.all.values() ?? [])]
+    const users = [...(localUsers(replica)?.all.values() ?? [])]
     reply.json(usersJson(users.filter((user) => principal.roles.manages(user.roles))))
   })
 }
@@ -41,7 +42,7 @@ export function changeUser(name: string, call: HttpCall, accounts: Accounts, log
   const change = (roles: Roles | null, command: (expected?: Lanes) => Uint8Array) =>
     afterReadBarrier(call, () => {
       accounts.checkChange(name, roles)
-      submit(command(replica.users?.hash), call, (result) => {
+      submit(command(localUsers(replica)?.hash), call, (result) => {
         const { outcome } = readResult(result)
         if (outcome === ResultOutcome.done) {
           const about = { user: name, by: principal.name, method: head.method.toUpperCase() }
@@ -59,7 +60,7 @@ export function changeUser(name: string, call: HttpCall, accounts: Accounts, log
     try {
       const { roles, credentials } = parseUser(body)
       // Authorize first, so that an unauthorized client cannot make the replica hash a password.
-      principal.requireCommand(putUserCommand(name, null, roles, replica.users?.hash))
+      principal.requireCommand(putUserCommand(name, null, roles, localUsers(replica)?.hash))
       const { remoteAddress = '' } = reply.request.socket
       const kept = await credentials((password) => accounts.hash(password, remoteAddress))
       change(roles, (expected) => putUserCommand(name, kept, roles, expected))

@@ -4,6 +4,7 @@ import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
 import { formatAddress, isLoopback } from '../../consensus/node/base/addresses.ts'
 import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger, SILENT } from '../../consensus/node/base/logger.ts'
+import { type Requests, requestsOf } from '../../consensus/node/base/requests.ts'
 import { checkedSecrets } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
@@ -12,7 +13,7 @@ import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
-import { assertKeyValueStore, type StoreRequests, storeRequestsOf } from '../../store/requests.ts'
+import { localKeys } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { hangUpOnOutage } from '../outages.ts'
@@ -88,10 +89,11 @@ export interface RedisServer {
  */
 export function serveRedis(replica: Replica, options: RedisOptions): Promise<RedisServer>
 /** @internal */
-export function serveRedis(replica: Replica | StoreRequests, options: RedisOptions): Promise<RedisServer>
-export async function serveRedis(given: Replica | StoreRequests, options: RedisOptions): Promise<RedisServer> {
-  const replica = storeRequestsOf(given)
-  assertKeyValueStore(given)
+export function serveRedis(replica: Replica | Requests, options: RedisOptions): Promise<RedisServer>
+export async function serveRedis(given: Replica | Requests, options: RedisOptions): Promise<RedisServer> {
+  const replica = requestsOf(given)
+  if (localKeys(replica) === null)
+    throw new EpaxosError(ErrorCode.configuration, 'the Redis server requires a replica that runs a KeyValueStore')
   const secret = checkedSecrets(options.secret)
   if (secret === null && !isLoopback(options.host)) {
     const what = `a secret is required to serve Redis clients on a non-loopback address (${options.host})`
@@ -114,7 +116,7 @@ export async function serveRedis(given: Replica | StoreRequests, options: RedisO
  * @internal Its declaration needs the types of Node, so the build strips it.
  */
 export class RedisPort implements Port, RedisServer {
-  readonly replica: StoreRequests
+  readonly replica: Requests
   readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table = TABLE
@@ -158,7 +160,7 @@ export class RedisPort implements Port, RedisServer {
   /** When the last connection closed, in ms. */
   #leftMs = Number.NEGATIVE_INFINITY
 
-  constructor(replica: StoreRequests, options: RedisOptions & { readonly secret: Secrets }, runtime: Runtime) {
+  constructor(replica: Requests, options: RedisOptions & { readonly secret: Secrets }, runtime: Runtime) {
     const { host, port, advertise, secret, maxConnections } = options
     const logger = guardedLogger(options.logger)
     this.replica = replica
@@ -249,7 +251,8 @@ export class RedisPort implements Port, RedisServer {
   /** Subscribes to the turns of the replica, and announces this port to the other members. */
   start(): void {
     const { replica } = this
-    if (replica.keys !== null) replica.keys.profiler.now = () => this.runtime.now()
+    const keys = localKeys(replica)
+    if (keys !== null) keys.profiler.now = () => this.runtime.now()
     this.#endFlush = replica.onTurn(() => {
       this.#flush()
       this.statistics.sample(replica)

@@ -24,7 +24,7 @@ import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensu
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { frames } from '../../core/codec/frame.ts'
 import { MAX_FRAME_BYTES } from '../../core/codec/primitives/limits.ts'
-import type { StoreRequests } from '../../store/requests.ts'
+import { localUsers } from '../../store/requests.ts'
 import { type Exchange, proofOf } from '../../store/users/credentials.ts'
 
 /** A connection is closed if its client does not send its part of the handshake in this time. */
@@ -157,7 +157,7 @@ class ClientConnection {
  * together in one frame. All that a connection holds counts against the memory budget of the replica.
  */
 export class ClientWebSockets {
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
   readonly #accounts: Authenticator
   readonly #secret: Secrets
   readonly #logger: Logger
@@ -170,7 +170,7 @@ export class ClientWebSockets {
   dropped = 0
 
   constructor(
-    replica: StoreRequests,
+    replica: Requests,
     accounts: Authenticator,
     secret: Secrets,
     logger: Logger,
@@ -208,9 +208,9 @@ export class ClientWebSockets {
 
   /** Call only when the replica has an id and a cluster id, which holds for every admitted client. */
   #welcome(proof: Uint8Array = new Uint8Array(0)): Uint8Array {
-    const { id, clientUrls, clusterId } = this.#replica as StoreRequests & { id: number; clusterId: string }
+    const { id, clientUrls, clusterId } = this.#replica as Requests & { id: number; clusterId: string }
     const { epoch, leaving } = this.#replica.members()
-    const otherMachine = this.#replica.users === null
+    const otherMachine = localUsers(this.#replica) === null
     return encodeWelcome({ version: CLIENT_VERSION, id, clientUrls, clusterId, epoch, leaving, proof, otherMachine })
   }
 
@@ -373,7 +373,7 @@ export class ClientWebSockets {
       return this.#refuse(connection, ErrorCode.foreignCluster, `this replica belongs to another cluster: ${clusterId}`)
     }
     if (this.#replica.members().leaving) {
-      return this.#refuse(connection, ErrorCode.notReady, notReady ?? 'this replica was removed from the cluster')
+      return this.#refuse(connection, ErrorCode.notReady, notReady?.text ?? 'this replica was removed from the cluster')
     }
     this.#endHandshake(connection)
     connection.stage = 'admitted'

@@ -1,8 +1,8 @@
 import type { Runtime } from '../../consensus/base/runtime.ts'
 import { SILENT } from '../../consensus/node/base/logger.ts'
+import type { Requests } from '../../consensus/node/base/requests.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { InProcessEnd, InProcessPort } from '../../store/base/in-process.ts'
-import type { StoreRequests } from '../../store/requests.ts'
 import { type Authenticator, ClientWebSockets } from './client-websockets.ts'
 
 /**
@@ -11,12 +11,12 @@ import { type Authenticator, ClientWebSockets } from './client-websockets.ts'
  */
 export class InProcessServer implements InProcessPort<never> {
   readonly runtime: Runtime
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
   /** Null until the first client connects, so that a replica without one has no work per turn. */
   #connections: ClientWebSockets | null = null
   readonly #closing = new AbortController()
 
-  constructor(replica: StoreRequests, runtime: Runtime) {
+  constructor(replica: Requests, runtime: Runtime) {
     this.runtime = runtime
     this.#replica = replica
   }
@@ -65,7 +65,7 @@ export class InProcessServer implements InProcessPort<never> {
 }
 
 /** Gives every client full access: code that holds the replica can propose any command anyway. */
-function trusting(replica: StoreRequests): Authenticator {
+function trusting(replica: Requests): Authenticator {
   const noUsers = () => {
     throw new EpaxosError(ErrorCode.unauthorized, 'a client in the process of its replica has no user')
   }

@@ -1,5 +1,5 @@
+import type { Clock } from '../../consensus/base/clock.ts'
 import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
-import type { Clock } from '../../consensus/node/base/clock.ts'
 import type { DemandTime } from './demand-time.ts'
 
 /** The wall-clock time at which a cluster starts: 2030-01-01. */
@@ -24,7 +24,6 @@ export class ProcessClock {
     this.clock = {
       now,
       wall,
-      cpu: () => 0,
       soon: (action) => time.after(TURN_MS, action),
       after: (ms, action) => time.after(ms, action),
       every: (ms, action) => this.#timer(ms, action, true, () => {}).cancel,
@@ -35,7 +34,7 @@ export class ProcessClock {
       random,
       soon: (action) => void this.#timer(TURN_MS, action, false, time.hold()),
       after: (ms, action) => this.#timer(ms, action, false, time.hold()),
-      every: (ms, action) => this.#timer(ms, action, true, time.hold()),
+      every: (ms, action) => this.#timer(ms, action, true, time.hold()).cancel,
     }
   }
 

@@ -2,8 +2,8 @@ import { type AddressInfo, createServer, type Server } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
+import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
-import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { killAllCli, runCli } from '../../support/cli.ts'
 import { FakeRequests, fakeMember } from '../../support/clusters/fake-requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
@@ -17,7 +17,7 @@ test('reports a replica of another cluster at an advertised address', async () =
   const other = await Replicas.open({ count: 1 })
   const replicas = await Replicas.open({ advertise: ['', other.url(0)] })
   try {
-    await until(() => storeRequestsOf(replicas.replica(0)).clientUrls.every((url) => url !== ''), 'addresses learned')
+    await until(() => requestsOf(replicas.replica(0)).clientUrls.every((url) => url !== ''), 'addresses learned')
     const { stdout, code } = await runCli(['status', '--json', '--url', replicas.url(0)])
     assert.is(code, 0)
     const reports = JSON.parse(stdout) as { error?: string }[]
@@ -104,7 +104,7 @@ test('the table fits 100 columns however long the URLs are, and problems are lis
   const ids = [0, 1, 2, 3, 4, 5, 6, 7, 8]
   const fakes = ids.slice(0, 8).map((id) => fakeOf(id, 10_000, ids))
   const why = 'it waits until the disk has space again, and for replicas that are down'
-  Object.assign(fakes[1] as FakeRequests, { notReady: why })
+  Object.assign(fakes[1] as FakeRequests, { notReady: { kind: 'catching up', text: why } })
   const gone = { ...fakeMember(8, 'http://127.0.0.1:1/as-long-as-the-name-of-a-pod-in-a-service'), up: false }
   for (const fake of fakes) fake.enter(10_000, [...fake.present.slice(0, 8), gone])
   const [head, ...rest] = lines(await statusOf(fakes))
@@ -122,7 +122,7 @@ test('the table fits 100 columns however long the URLs are, and problems are lis
 test('--check fails unless every member responds, is ready and sees all others', async () => {
   const healthy = (...ids: number[]) => ids.map((id) => fakeOf(id, 0, [0, 1, 2]))
   assert.is(cells(await statusOf(healthy(0, 1, 2), '--check'), 'id').length, 3)
-  const notReady = Object.assign(fakeOf(2, 0, [0, 1, 2]), { notReady: 'catching up' })
+  const notReady = Object.assign(fakeOf(2, 0, [0, 1, 2]), { notReady: { kind: 'catching up', text: 'catching up' } })
   for (const [fakes, why] of [
     [healthy(0), 'replica 1 is down; replica 2 is down'],
     [[...healthy(0, 1), notReady], 'replica 2 is not ready'],

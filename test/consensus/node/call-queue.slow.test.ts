@@ -22,7 +22,7 @@ function callerAt({ runner, process: clock }: Site, isOrdered: boolean): (comman
     },
     read: requests.read.bind(requests),
     openStream: () => requests.openStream(),
-    budget: runner.budget,
+    budget: runner.shared.memoryBudget,
   }
   const hasEnded = () => runner.isLeaving
   const queue = new CallQueue({ replica, clock, requestTimeoutMs: 5000, isOrdered, hasEnded })

@@ -19,12 +19,15 @@ function withDistant(body: (cluster: PausableCluster, move: (ms: number) => void
 
 test('a member that is too far away for the agreed time warns in its log and its status, until it is nearer', () =>
   withDistant(async ({ members, warnings, wait }, move) => {
-    const counts = () => members.map(({ timeWarnings }) => timeWarnings.length)
+    const counts = () => members.map(({ member }) => member.time.warnings.length)
     move(450)
     await wait(5000)
     assert.equal(warnings, ['2: no agreed time (median of member clocks); cannot set TTLs or expire keys'])
     assert.equal(counts(), [0, 0, 1])
-    assert.match(members[2]?.timeWarnings[0] as string, 'round trip to a majority of the members exceeds 400 ms')
+    assert.match(
+      members[2]?.member.time.warnings[0] as string,
+      'round trip to a majority of the members exceeds 400 ms',
+    )
     move(150)
     await wait(3000)
     assert.equal(counts(), [0, 0, 0])

@@ -106,9 +106,10 @@ async function fill(site: Site): Promise<void> {
 }
 
 /** Charges parsing, execution and replies to the process of a site. Its sockets charge their system calls. */
-function charge({ runner, machine, process }: Site): void {
-  const [{ requests }, broadcast] = [runner, runner.broadcast.bind(runner)]
-  runner.broadcast = (notice) => {
+function charge({ runner, servers, machine, process }: Site): void {
+  const [{ requests }, { replica }] = [runner, servers]
+  const broadcast = replica.broadcast.bind(replica)
+  replica.broadcast = (notice) => {
     process.works(3 * (COMMAND_MS + BYTE_MS * notice.length))
     return broadcast(notice)
   }
@@ -136,7 +137,8 @@ function charge({ runner, machine, process }: Site): void {
 }
 
 /** Returns a function that tells whether the current call has taken a replica above its whole budget. */
-function watchBudget({ runner: { budget } }: Site): () => boolean {
+function watchBudget({ runner }: Site): () => boolean {
+  const budget = runner.shared.memoryBudget
   let isAbove = false
   const open = budget.open.bind(budget)
   budget.open = (...options) => {
@@ -175,7 +177,7 @@ class LagWitness {
 
   get hasRightlyGivenUp(): boolean {
     this.#compare()
-    return this.#hasLagged && this.#site.runner.notReady?.startsWith('lagging') === true
+    return this.#hasLagged && this.#site.runner.notReady?.kind === 'lagging'
   }
 
   #compare(): void {
@@ -213,7 +215,7 @@ export async function runWave({ sites, sleep }: Sites, plans: readonly CrowdPlan
   const smallGapMs = Math.round(Math.max(...small.map(({ maxGapMs }) => maxGapMs)))
   const goodput = crowds.filter(({ isPrompt }) => isPrompt).map(({ successes }) => successes)
   for (const crowd of [...crowds, ...small]) crowd.close()
-  const open = () => sites.flatMap(({ runner }) => runner.notReady ?? openAccounts(runner))
+  const open = () => sites.flatMap(({ runner }) => runner.notReady?.text ?? openAccounts(runner))
   const hasConverged = () => new Set(sites.map(({ runner }) => `${runner.member.core.executed.vector}`)).size === 1
   let recoveryMs = 0
   for (; recoveryMs < RECOVERY_MS && (open().length > 0 || !hasConverged()); recoveryMs += 100) await sleep(100)

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import { LAGGING } from '../../../src/consensus/node/base/not-ready.ts'
 import type { ClientSocket } from '../../../src/server/redis/connection/connection.ts'
 import { RedisPort } from '../../../src/server/redis/server.ts'
 import { transactionCommand } from '../../../src/store/encoding/commands.ts'
@@ -25,7 +26,7 @@ const WRITES = [
   { ...LARGE, port: 'websocket', request: 'put' },
 ] as const
 
-const usedBytes = ({ runner }: Site) => runner.budget.metrics.budgetUsedBytes
+const usedBytes = ({ runner }: Site) => runner.shared.memoryBudget.metrics.budgetUsedBytes
 
 /** Runs `body` beside a subscriber of 1,000 channels that gets messages all the time, and must stay connected. */
 async function besideSubscriber({ sites: [site], sleep }: Sites, body: () => Promise<void>): Promise<void> {
@@ -146,7 +147,7 @@ test('a request that has waited too long for its turn is refused, and the librar
     const client = await site.library()
     const key = 'k'.repeat(600)
     await client.increment(key)
-    for (let i = 0; i < 150; i++) site.runner.budget.scheduler.add(() => site.process.works(20))
+    for (let i = 0; i < 150; i++) site.runner.shared.memoryBudget.scheduler.add(() => site.process.works(20))
     const crowd = new SimulatedCrowd(site, { ...LARGE, port: 'websocket', request: 'put', size: 1000, connections: 1 })
     assert.is(await client.increment(key), 2)
     await sleep(2000)
@@ -220,7 +221,7 @@ test('a random wave breaks no promise, and its seed repeats it', async () => {
 test('a wave fails after a planted leak, and after a needless disconnection', () =>
   withBusySites(1, async (cluster) => {
     const [site] = cluster.sites
-    site.runner.budget.open().take(1)
+    site.runner.shared.memoryBudget.open().take(1)
     site.process.after(1000, () => [...site.port.sessions][0]?.wire.close())
     const { problems } = await runWave(cluster, [])
     assert.match(
@@ -233,9 +234,9 @@ test('a wave fails if a replica gives up a client for a lag that it does not hav
   withBusySites(1, async (cluster) => {
     const [{ process, port, runner }] = cluster.sites
     process.after(4000, () => {
-      Object.defineProperty(runner, 'notReady', { value: 'lagging', configurable: true })
+      Object.defineProperty(runner.node, 'notReady', { value: LAGGING, configurable: true })
       for (const { wire } of port.sessions) wire.close()
-      Reflect.deleteProperty(runner, 'notReady')
+      Reflect.deleteProperty(runner.node, 'notReady')
     })
     assert.match((await runWave(cluster, [])).problems.join('\n'), /^disconnected within the budget.*$/)
   }))

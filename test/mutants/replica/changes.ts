@@ -71,8 +71,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/epoch-runner.ts',
-        from: '    this.#advance(start, this.#current.member?.handOver() ?? NOTHING, null)\n',
-        to: '    this.#current.member?.handOver()\n    this.#advance(start, NOTHING, null)\n',
+        from: '    this.#advance(start, this.node.member?.handOver() ?? NOTHING, null)\n',
+        to: '    this.node.member?.handOver()\n    this.#advance(start, NOTHING, null)\n',
       },
     ],
     detector: { by: 'story', story: LEFT },
@@ -82,8 +82,8 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/epoch-runner.ts',
-        from: 'this.#current.member?.handOver() ?? NOTHING, null)',
-        to: 'this.#current.member?.handOver() ?? NOTHING, this.#current.member?.sessions ?? null)',
+        from: 'this.node.member?.handOver() ?? NOTHING, null)',
+        to: 'this.node.member?.handOver() ?? NOTHING, this.node.member?.sessions ?? null)',
       },
     ],
     detector: { by: 'simulator', variant: 'changes' },
@@ -209,7 +209,7 @@ export const CHANGES: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/follow-epoch.ts',
-        from: 'current.identity !== identity || current.beginning !== beginning',
+        from: 'node.identity !== identity || node.beginning !== beginning',
         to: 'options.isClosing()',
       },
     ],

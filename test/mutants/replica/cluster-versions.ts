@@ -8,7 +8,7 @@ const LIST_MACHINE = '../test/simulator/workloads/list-machine.ts'
 function followsBinary(name: string, from: string): Mutant {
   const patches = [
     {
-      file: 'consensus/node/member/member-parts.ts',
+      file: 'consensus/node/member/member.ts',
       from: 'machine.versioning?.useVersion(members.clusterVersion)',
       to: 'machine.versioning?.useVersion({ ...members.clusterVersion, binary: identity.known })',
     },
@@ -28,7 +28,7 @@ export const CLUSTER_VERSIONS: readonly Mutant[] = [
     name: 'the state machine follows the binary, not the epoch',
     patches: [
       {
-        file: 'consensus/node/member/member-parts.ts',
+        file: 'consensus/node/member/member.ts',
         from: 'machine.versioning?.useVersion(members.clusterVersion)',
         to: 'machine.versioning?.useVersion(identity.known ?? members.clusterVersion)',
       },
@@ -41,7 +41,7 @@ export const CLUSTER_VERSIONS: readonly Mutant[] = [
     name: 'a record has the format of the binary',
     patches: [
       {
-        file: 'consensus/node/member/member-parts.ts',
+        file: 'consensus/node/member/member.ts',
         from: 'new JournalWriter({ ...parts, members, journal })',
         to:
           'new JournalWriter({ ...parts, members: { ...members, ' +

@@ -70,7 +70,11 @@ export const DIVERGENCE: readonly Mutant[] = [
   {
     name: 'an outvoted replica stays ready',
     patches: [
-      { file: 'consensus/node/member/member.ts', from: '    if (this.core.isOutvoted) return OUTVOTED\n', to: '' },
+      {
+        file: 'consensus/node/member/member.ts',
+        from: "    if (this.core.isOutvoted) return { kind: 'outvoted', text: OUTVOTED }\n",
+        to: '',
+      },
       { file: 'core/protocol/divergence.ts', from: '    options.onOutvoted?.()\n', to: '' },
     ],
     detector: OUTVOTED,

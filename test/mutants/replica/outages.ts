@@ -16,20 +16,25 @@ function mutant(name: string, file: string, from: string, to = '', test = FAILOV
 export const OUTAGES: readonly Mutant[] = [
   mutant(
     'outage: a replica is ready before it has caught up',
-    `${MEMBER}/member-parts.ts`,
-    'this.readiness.restart()\n    this.options.onOutage',
-    'this.options.onOutage',
+    `${MEMBER}/outages.ts`,
+    'this.#member.readiness.restart()',
   ),
   mutant(
     'outage: remote clients are awaited until their timeout',
-    `${MEMBER}/cut-off.ts`,
+    `${MEMBER}/outages.ts`,
     'proposals.abandonRemote(CUT_OFF)',
   ),
-  mutant('outage: a PreAccept is resent after a cut', `${MEMBER}/cut-off.ts`, 'proposals.proposer.withdraw()'),
+  mutant(
+    'outage: a PreAccept is resent after a cut',
+    `${MEMBER}/outages.ts`,
+    'proposals.proposer.withdraw()\n    if',
+    'if',
+  ),
   mutant(
     'outage: a PreAccept is resent after a pause',
-    `${MEMBER}/member-parts.ts`,
-    'this.proposals.proposer.withdraw()',
+    `${MEMBER}/outages.ts`,
+    'this.#begin()\n    proposals.proposer.withdraw()',
+    'this.#begin()',
   ),
   mutant(
     'outage: execution does not wait for a probe after a short pause',
@@ -40,13 +45,13 @@ export const OUTAGES: readonly Mutant[] = [
   ),
   mutant(
     'outage: a busy gap is no outage',
-    `${MEMBER}/pauses.ts`,
+    `${MEMBER}/outages.ts`,
     'const isOutage = gapMs > OUTAGE_SILENCE_MS',
     'const isOutage = gapMs - member.options.clock.cpu() > OUTAGE_SILENCE_MS',
   ),
   mutant(
     'outage: the wall clock is ignored',
-    `${MEMBER}/pauses.ts`,
+    `${MEMBER}/outages.ts`,
     'aheadMs > this.#aheadMs ? aheadMs - this.#aheadMs : 0',
     '0',
   ),
@@ -64,7 +69,7 @@ export const OUTAGES: readonly Mutant[] = [
     '< 0',
     RESENDING_TEST,
   ),
-  mutant('outage: lag is no outage', `${MEMBER}/member-parts.ts`, 'this.giveUpClients(LAGGING)'),
+  mutant('outage: lag is no outage', `${MEMBER}/outages.ts`, 'this.#giveUpClients(LAGGING.text)'),
   mutant('outage: a free batch keeps its abandoned groups', `${WRITES}/proposer.ts`, 'this.#awaited(taken)', 'taken'),
   mutant(
     'outage: a held batch keeps its abandoned groups',

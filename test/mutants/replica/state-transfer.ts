@@ -12,7 +12,7 @@ export const STATE_TRANSFER: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/other-epoch-links.ts',
-        from: 'wanted: () => options.stateNeeded(),',
+        from: 'wanted: () => node.member?.checkpointer?.neededByPeer(true) ?? 0,',
         to: 'wanted: () => 0,',
       },
     ],
@@ -58,7 +58,7 @@ export const STATE_TRANSFER: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/member/member.ts',
-        from: '    if (this.options.machine.isReleased) return RELEASED\n',
+        from: "    if (this.options.machine.isReleased) return { kind: 'needs checkpoint', text: RELEASED }\n",
         to: '',
       },
       { file: GATE, from: 'this.#current.apply', to: 'this.#machine.apply' },

@@ -2,7 +2,6 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Accounts, networkOf } from '../../../src/server/auth/accounts.ts'
 import { Passwords } from '../../../src/server/auth/passwords.ts'
-import type { StoreRequests } from '../../../src/store/requests.ts'
 import { credentialsOf } from '../../../src/store/users/credentials.ts'
 import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 import { rejects } from '../../support/throws.ts'
@@ -74,7 +73,8 @@ test('an IPv6 /64 network counts as one address', () => {
 test('a correct password skips the throttle only from a known network, so timing confirms no guess', async () => {
   const user = { name: 'ann', credentials: RIGHT }
   const users = { size: 1, find: (name: string) => (name === user.name ? user : undefined) }
-  const requests = Object.assign(new FakeRequests(0), { users }) as unknown as StoreRequests
+  const requests = new FakeRequests(0)
+  Object.defineProperty(requests.machine, 'users', { value: users })
   const accounts = new Accounts(requests, null)
   await accounts.login('ann', 'right', '10.0.0.1')
   assert.ok(accounts.known('ann', 'right', '10.0.0.1'))

@@ -8,10 +8,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeRequest } from '../../../src/consensus/codec/client.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import type { Account } from '../../../src/consensus/node/flow/memory-budget.ts'
 import { frame } from '../../../src/core/codec/frame.ts'
 import { getCommand } from '../../../src/store/encoding/commands.ts'
-import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { webSocketMessage } from '../../flood/requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { until, untilDone } from '../../support/until.ts'
@@ -36,7 +36,7 @@ let idleBytes = 0
 const sockets: Socket[] = []
 const rawClients: RawClient[] = []
 
-const budget = () => storeRequestsOf(replicas.replica(0)).budget
+const budget = () => requestsOf(replicas.replica(0)).budget
 
 /** The live memory of this process, which holds the replica and its clients. */
 async function liveBytes(): Promise<number> {

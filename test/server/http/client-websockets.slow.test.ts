@@ -12,12 +12,12 @@ import {
 import { CLIENT_VERSION, OLDEST_CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { ResultReader } from '../../../src/consensus/execution/results.ts'
+import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { MAX_UNAUTHENTICATED_BYTES } from '../../../src/consensus/transport/ws-acceptor.ts'
 import { frame } from '../../../src/core/codec/frame.ts'
 import { MAX_UNAUTHENTICATED } from '../../../src/server/http/server.ts'
 import { MAX_IN_FLIGHT_BYTES } from '../../../src/server/websocket/client-websockets.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
-import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { proofOf } from '../../../src/store/users/credentials.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { freshSeed, Random } from '../../support/random.ts'
@@ -52,7 +52,7 @@ function onlyResult(results: Uint8Array): Uint8Array {
 }
 
 test('the replica sends a challenge, then a welcome with the URLs of all replicas', async () => {
-  await until(() => storeRequestsOf(replicas.replica(1)).clientUrls.every((url) => url !== ''), 'addresses learned')
+  await until(() => requestsOf(replicas.replica(1)).clientUrls.every((url) => url !== ''), 'addresses learned')
   const rawClient = await RawClient.admitted(replicas.url(1))
   const [challenge, welcome] = rawClient.messages as [Challenge, Welcome]
   assert.is(challenge.type, ClientMessageType.challenge)

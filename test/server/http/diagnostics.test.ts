@@ -1,9 +1,9 @@
 import { get, type IncomingMessage } from 'node:http'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { statesOfSilent } from '../../../src/server/http/diagnostics.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
-import { storeRequestsOf } from '../../../src/store/requests.ts'
 import type { InstanceTraces } from '../../../src/tools/dashboard/explanation.ts'
 import { type StreamEvent, StreamEventReader, unpack, type Vitals } from '../../../src/tools/dashboard/wire.ts'
 import { FakeRequests, fakeMember } from '../../support/clusters/fake-requests.ts'
@@ -86,7 +86,7 @@ test('the stream reports each step of an instance, and the status of all members
 
 test('silent members are reported with their own readiness error, if that needs no secret', async () => {
   const full = new FakeRequests(1)
-  full.notReady = 'the disk is full'
+  full.notReady = { kind: 'disk full', text: 'the disk is full' }
   const host = { host: '127.0.0.1', port: 0, secret: SECRET }
   const servers = [await serveClients(full, host), await serveClients(full, { ...host, openPaths: [] })]
   const own = new FakeRequests(0)
@@ -116,7 +116,7 @@ test('an instance is explained with what every member knows, and so is a key', a
   const areLinked = ({ replica }: (typeof replicas.served)[number]) => replica.members().members.every(({ up }) => up)
   await until(() => replicas.served.every(areLinked), 'all links')
   await until(
-    () => replicas.served.every(({ replica }) => storeRequestsOf(replica).instances.touching(WHY, 1).length === 1),
+    () => replicas.served.every(({ replica }) => requestsOf(replica).instances.touching(WHY, 1).length === 1),
     'the write',
   )
   await until(() => new Set(replicas.served.map(({ replica }) => replica.status().stateHash)).size === 1, 'all')

@@ -29,7 +29,7 @@ const messageOf = ({ text }: HttpResponse): string => (JSON.parse(text) as { err
 
 test('GET lists the members, even on a replica that is not ready; HEAD has no body', async () => {
   fake.enter(7, [fakeMember(1, 'http://a'), { ...fakeMember(4), up: false }])
-  fake.notReady = 'catching up'
+  fake.notReady = { kind: 'catching up', text: 'catching up' }
   const response = await ask(url, 'GET', '/members')
   assert.is(response.status, 200)
   assert.equal(JSON.parse(response.text), {
@@ -51,7 +51,7 @@ test('a learner has no id yet in status and metrics, and admits no client', asyn
   fake.id = null
   fake.clusterId = null
   fake.present = []
-  fake.notReady = 'it waits for a member to call'
+  fake.notReady = { kind: 'waiting', text: 'it waits for a member to call' }
   assert.equal((JSON.parse((await ask(url, 'GET', '/members')).text) as Members).members, [])
   assert.is(JSON.parse((await ask(url, 'GET', '/status')).text).id, null)
   assert.match((await ask(url, 'GET', '/metrics')).text, /epaxos_info\{id="",cluster="local"/)
@@ -140,7 +140,7 @@ test('a refused change gets the status of its code; an unknown outcome gets 504'
     const response = await change({ remove: 1 })
     assert.equal([response.status, codeOf(response), messageOf(response)], [status, code, error.message])
   }
-  fake.notReady = 'catching up'
+  fake.notReady = { kind: 'catching up', text: 'catching up' }
   assert.equal(codeOf(await change({ remove: 1 })), 'not_ready')
   assert.is(fake.changes.length, cases.length)
 })

@@ -1,7 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { type CommandError, connect } from '../../../src/client/index.ts'
-import { requestsOf } from '../../../src/consensus/node/replica-requests.ts'
 import { Replica } from '../../../src/embedded/replica.ts'
 import { readResult } from '../../../src/store/encoding/command-results.ts'
 import { getCommand } from '../../../src/store/encoding/commands.ts'
@@ -87,7 +86,7 @@ test('a stale read is refused while the journal is being replayed', async () => 
   const [port] = (await freePorts(1)) as [number]
   const peers = [`127.0.0.1:${port}`]
   const replica = await Replica.create({ id: 0, peers, machine: new KeyValueMachine(), durability: 'memory' })
-  assert.match(requestsOf(replica).notReadable ?? '', /journal is being replayed/)
+  assert.match(replica.notReady ?? '', /journal is being replayed/)
   throws(() => replica.readStale(getCommand('k')), /journal is being replayed/)
   await replica.close()
 })

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeExpire } from '../../../src/consensus/execution/groups.ts'
-import { storeRequestsOf } from '../../../src/store/requests.ts'
+import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { ask, codeOf } from './ask.ts'
 
@@ -57,7 +57,7 @@ test('an applied request is never reported as refused after its session has expi
   const body = JSON.stringify({ then: [{ increment: 'ended' }] })
   const transact = () => ask(replicas.url(0), 'POST', '/transaction', body, inSession('ended', 1))
   assert.is((await transact()).status, 200)
-  await new Promise((resolve) => storeRequestsOf(replicas.replica(1)).submit(encodeExpire('ended'), resolve))
+  await new Promise((resolve) => requestsOf(replicas.replica(1)).submit(encodeExpire('ended'), resolve))
   const again = await transact()
   assert.is(again.status, 504)
   assert.is(codeOf(again), 'session_expired')

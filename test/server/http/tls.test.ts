@@ -9,12 +9,12 @@ import { type ConnectionOptions, connect as connectTls, type TLSSocket } from 'n
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
+import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import type { TlsFiles } from '../../../src/consensus/tls/credentials.ts'
 import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { Replica } from '../../../src/embedded/replica.ts'
 import { type ClientServer, serveClients } from '../../../src/server/http/server.ts'
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
-import { storeRequestsOf } from '../../../src/store/requests.ts'
 import { TestCa, validFor } from '../../support/clusters/certificates.ts'
 import { freePorts } from '../../support/ports.ts'
 import { rejects } from '../../support/throws.ts'
@@ -159,7 +159,7 @@ test('a new certificate applies to new connections, and open ones continue; a ba
   }
   // The replica also reloads the files by itself within a minute.
   write(good)
-  await storeRequestsOf(replica).security.refresh()
+  await requestsOf(replica).security.refresh()
   for (const port of [http.port, redis.port]) assert.is.not(await serialNow(port), serial)
   let received = ''
   before.on('data', (bytes) => {

@@ -1,8 +1,9 @@
 import { request } from 'node:http'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
-import { storeRequestsOf } from '../../../src/store/requests.ts'
+import { localUsers } from '../../../src/store/requests.ts'
 import { credentialsOf } from '../../../src/store/users/credentials.ts'
 import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
@@ -26,7 +27,7 @@ test.before(async () => {
   await addUser(replicas.replica(0), 'admin', 'battery', 'admin')
   for (const key of ['r/1', 'w/1', 'x/1']) assert.is((await ask(url, 'PUT', `/kv/${key}`, 'v', ROOT)).status, 204)
   await until(
-    () => [0, 1, 2].every((id) => storeRequestsOf(replicas.replica(id)).users?.size === 2),
+    () => [0, 1, 2].every((id) => localUsers(requestsOf(replicas.replica(id)))?.size === 2),
     'users at all replicas',
   )
 })
@@ -185,7 +186,7 @@ test('administrators make, change, list and remove users', async () => {
 
 test('of two administrators who remove each other at the same moment, one stays', async () => {
   for (const name of ['one', 'two']) await addUser(replicas.replica(0), name, 'battery', 'admin')
-  await until(() => storeRequestsOf(replicas.replica(1)).users?.find('two') !== undefined, 'both at the other replica')
+  await until(() => localUsers(requestsOf(replicas.replica(1)))?.find('two') !== undefined, 'both at the other replica')
   const [one, two] = [basic('one', 'battery'), basic('two', 'battery')]
   assert.is((await ask(url, 'GET', '/users', '', one)).status, 200)
   assert.is((await ask(replicas.url(1), 'GET', '/users', '', two)).status, 200)
@@ -201,7 +202,7 @@ test('of two administrators who remove each other at the same moment, one stays'
 
 test("a user's watch ends when the user is removed, even through another replica", async () => {
   await addUser(replicas.replica(0), 'eve', 'watching', 'read:r/')
-  await until(() => storeRequestsOf(replicas.replica(1)).users?.find('eve') !== undefined, 'eve at the other replica')
+  await until(() => localUsers(requestsOf(replicas.replica(1)))?.find('eve') !== undefined, 'eve at the other replica')
   const ended = new Promise<void>((resolve, reject) => {
     const asked = request(`${replicas.url(1)}/watch?prefix=r/&present=true`, { headers: basic('eve', 'watching') })
     asked.on('response', (response) => {

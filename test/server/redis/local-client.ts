@@ -36,7 +36,7 @@ export class LocalClient {
     const port = {
       table: TABLE,
       runtime: systemRuntime,
-      replica: { keys: store, budget: { limitBytes: Number.POSITIVE_INFINITY } },
+      replica: { machine: store, budget: { limitBytes: Number.POSITIVE_INFINITY } },
       scripts: new ScriptCache(),
     }
     this.#context = { session: this.#session, port: port as never as Port, isFirst: true, isQueued: false }

@@ -8,10 +8,10 @@ import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import type { Respond } from '../../../src/consensus/node/base/requests.ts'
+import { type Requests, requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { Scheduler } from '../../../src/consensus/node/flow/scheduler.ts'
 import { type Authenticator, ClientWebSockets } from '../../../src/server/websocket/client-websockets.ts'
 import { putCommand } from '../../../src/store/encoding/commands.ts'
-import { type StoreRequests, storeRequestsOf } from '../../../src/store/requests.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { suite } from '../../support/suite.ts'
 
@@ -29,7 +29,7 @@ class Port {
   readonly due: (() => void)[] = []
   readonly webSockets: ClientWebSockets
 
-  constructor(replica: StoreRequests) {
+  constructor(replica: Requests) {
     const submit = (group: Uint8Array, respond: Respond) => {
       this.pending.push({ frame: new WeakRef(group.buffer), respond })
       this.submitted.push(/[a-z]\d+(?=-)/.exec(Buffer.from(group).toString('latin1'))?.[0] as string)
@@ -68,9 +68,9 @@ class Port {
   }
 }
 
-async function withPort(body: (port: Port, replica: StoreRequests) => void | Promise<void>): Promise<void> {
+async function withPort(body: (port: Port, replica: Requests) => void | Promise<void>): Promise<void> {
   const replicas = await Replicas.open({ count: 1 })
-  const replica = storeRequestsOf(replicas.replica(0))
+  const replica = requestsOf(replicas.replica(0))
   const port = new Port(replica)
   try {
     await body(port, replica)

@@ -68,7 +68,9 @@ export class LocalReads implements Scenario {
       const checked: typeof respond = (response) => {
         if (key !== undefined && unconfirmedMs !== null) this.#passedMs.set(key, unconfirmedMs)
         if (notReady !== null && response.outcome === 'done')
-          this.#world.fail(new Violation('Local reads', `replica ${runner.id} serves one while not ready: ${notReady}`))
+          this.#world.fail(
+            new Violation('Local reads', `replica ${runner.id} serves one while not ready: ${notReady.text}`),
+          )
         respond(response)
       }
       read(group, mode, checked, ...rest)

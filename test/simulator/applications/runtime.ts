@@ -19,7 +19,7 @@ export function runtimeOf(process: SimulatedProcess, random: Random): Runtime {
         isCancelled = true
       })
     },
-    every: (ms, action) => timerOf(process.every(ms, action)),
+    every: (ms, action) => process.every(ms, action),
   }
 }
 

@@ -1,13 +1,14 @@
 import { Duplex } from 'node:stream'
+import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { type Logger, SILENT } from '../../../src/consensus/node/base/logger.ts'
+import type { Requests } from '../../../src/consensus/node/base/requests.ts'
 import { Security } from '../../../src/consensus/node/base/security.ts'
 import { ClientUrls } from '../../../src/consensus/node/client-urls.ts'
 import { MIN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { Accounts } from '../../../src/server/auth/accounts.ts'
 import { RedisPort } from '../../../src/server/redis/server.ts'
 import { ClientWebSockets } from '../../../src/server/websocket/client-websockets.ts'
-import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
-import type { StoreRequests } from '../../../src/store/requests.ts'
+import { localKeys } from '../../../src/store/requests.ts'
 import { Users } from '../../../src/store/users/users.ts'
 import { Violation } from '../checks/violation.ts'
 import type { Boot, ReplicaRun } from '../cluster/replica-run.ts'
@@ -31,7 +32,7 @@ type ServedRun = Pick<ReplicaRun, 'runner' | 'process' | 'machine' | 'onEnd'> & 
 export class Servers {
   /** Called with all that the Redis port writes to an open socket. */
   onRedisWrite: (bytes: Buffer) => void = () => {}
-  readonly replica: StoreRequests
+  readonly replica: Requests
   readonly #run: ServedRun
   readonly webSockets: ClientWebSockets
   /** Null unless the state machine is the key-value store. */
@@ -41,7 +42,7 @@ export class Servers {
   constructor(world: ServedWorld, run: ServedRun) {
     const { id, number, address } = run.boot
     const runtime = runtimeOf(run.process, stream(world.options.seed, `servers ${id} ${number}`))
-    const replica = requestsOf(run, world)
+    const replica = standInFor(run, world)
     const logger: Logger = {
       ...SILENT,
       error: (fields, message) => world.fail(new Violation('Failure', `${message}: ${JSON.stringify(fields)}`)),
@@ -52,7 +53,7 @@ export class Servers {
     replica.onTurn(() => this.webSockets.flush())
     replica.onOutage(() => this.webSockets.close())
     const options = { host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }
-    this.redis = replica.keys === null ? null : new RedisPort(replica, options, runtime)
+    this.redis = localKeys(replica) === null ? null : new RedisPort(replica, options, runtime)
     this.redis?.start()
     run.onEnd(() => {
       for (const wire of this.#wires) wire.break()
@@ -117,6 +118,17 @@ export class Servers {
   }
 }
 
+/** Hides the users of a store from the servers: passwords are hashed on other threads, which no seed controls. */
+function withoutUsers(machine: StateMachine): StateMachine {
+  const users = new Users()
+  return new Proxy(machine, {
+    get(target, name) {
+      const value = name === 'users' ? users : Reflect.get(target, name)
+      return typeof value === 'function' ? value.bind(target) : value
+    },
+  })
+}
+
 /** What the servers do not use: backups, changes of the members, and diagnostics. */
 type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'metrics'
 
@@ -124,16 +136,14 @@ type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'me
  * Stands in for `Replica` towards the servers, on the runner of a simulated process. It has no users, even if the state
  * has some: passwords are hashed on other threads, which no seed controls.
  */
-function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }: ServedWorld): StoreRequests {
-  const keys = machine instanceof KeyValueMachine ? machine : null
+function standInFor({ runner, process, machine, boot }: ServedRun, { counters }: ServedWorld): Requests {
   const idOf = () => (runner.members === null ? null : runner.id)
   const urls = new ClientUrls(idOf, urlOf(boot.address))
-  const requests: Omit<StoreRequests, Unused> = {
+  const requests: Omit<Requests, Unused> = {
     security: new Security(null, SILENT),
-    keys,
-    users: keys === null ? null : new Users(),
+    machine: withoutUsers(machine),
     clientUrl: urlOf(boot.address),
-    setMemoryLimit: (bytes) => runner.memoryLimit.setOwn(bytes),
+    setMemoryLimit: (bytes) => runner.shared.memoryLimit.setOwn(bytes),
     get id() {
       return idOf()
     },
@@ -154,11 +164,11 @@ function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }:
       return runner.requests.ageMs
     },
     get forWrites() {
-      return runner.forWrites
+      return runner.cluster.forWrites
     },
-    budget: runner.budget,
-    maxAllowances: runner.maxAllowances,
-    drain: runner.drain,
+    budget: runner.shared.memoryBudget,
+    maxAllowances: runner.shared.maxAllowances,
+    drain: runner.shared.drain,
     // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
     submit(group, respond, requester) {
       const step = requester?.stream
@@ -179,20 +189,26 @@ function requestsOf({ runner, process, machine, boot }: ServedRun, { counters }:
         clusterVersion: level = MIN_CLUSTER_VERSION,
         members = [],
       } = runner.members ?? {}
-      const isUp = (id: number) => id === runner.id || runner.isUp(id)
+      const isUp = (id: number) => id === runner.id || runner.cluster.isUp(id)
       const listed = members.map(({ id, address }) => ({ id, address, client: urls.of(id), up: isUp(id) }))
       return { epoch, nextId, leaving: runner.isLeaving, readOnly: isReadOnly, clusterVersion: level, members: listed }
     },
     broadcast: (notice) => {
       let isSent = false
       process.run(() => {
-        isSent = runner.broadcast(notice)
+        isSent = runner.shared.notices.broadcast(notice)
       })
       return isSent
     },
-    onBroadcast: (listener, onLoss) => runner.onBroadcast(listener, onLoss),
-    onTurn: (listener) => runner.onTurn(listener),
-    onOutage: (listener) => runner.onOutage(listener),
+    onBroadcast: (listener, onLoss) => {
+      const stops = [
+        runner.shared.listeners.notice.add(listener),
+        runner.shared.listeners.noticeLoss.add((from) => onLoss?.(from)),
+      ]
+      return () => stops.map((stop) => stop())
+    },
+    onTurn: (listener) => runner.shared.listeners.turn.add(listener),
+    onOutage: (listener) => runner.shared.listeners.outage.add(listener),
   }
-  return requests as StoreRequests
+  return requests as Requests
 }

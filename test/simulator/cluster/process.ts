@@ -1,4 +1,4 @@
-import type { Clock } from '../../../src/consensus/node/base/clock.ts'
+import type { Clock } from '../../../src/consensus/base/clock.ts'
 import type { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
 import { Slew } from '../faults/slew.ts'
 

@@ -193,8 +193,8 @@ export class ReplicaRun {
         handlers.stopped(error)
       },
     })
-    liftWhenHealed(world, this.runner.maxAllowances)
-    pressBudget(world, this.runner.budget, this.process, stream(options.seed, `budget ${id} ${number}`))
+    liftWhenHealed(world, this.runner.shared.maxAllowances)
+    pressBudget(world, this.runner.shared.memoryBudget, this.process, stream(options.seed, `budget ${id} ${number}`))
     const { requests } = this.runner
     const begin = requests.begin.bind(requests)
     requests.begin = (serving) => {

@@ -166,7 +166,7 @@ export class World {
       if (run === null) return `${id} is ${ended ?? 'down'}`
       const { core, executor } = run.member ?? {}
       return (
-        `${id}: ${run.runner.notReady ?? 'ready'} in epoch ${run.epoch}, committed ${core?.committed}, ` +
+        `${id}: ${run.runner.notReady?.text ?? 'ready'} in epoch ${run.epoch}, committed ${core?.committed}, ` +
         `executed ${executor?.executed.vector}, open for ${core?.oldestUncommittedMs} ms`
       )
     })

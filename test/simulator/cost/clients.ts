@@ -49,12 +49,12 @@ async function library(site: Site): Promise<Execute> {
 }
 
 /** Wires two queues as `LocalCalls` does, but on the virtual clock. */
-function embedded({ runner: { requests, budget }, process }: Site, isOrdered: boolean): Execute {
+function embedded({ runner: { requests, shared }, process }: Site, isOrdered: boolean): Execute {
   const replica = {
     notReady: null,
     read: requests.read.bind(requests),
     openStream: () => requests.openStream(),
-    budget,
+    budget: shared.memoryBudget,
   }
   const options = { replica, clock: process, requestTimeoutMs: 5000, hasEnded: () => false }
   const logged = new CallQueue({ ...options, isOrdered })

@@ -186,7 +186,7 @@ class Clients {
       settled(outcome === 'done')
     }
     // A port discards the input that has waited through an outage.
-    const unsubscribe = run?.runner.onOutage(() => settle(DISCARDED))
+    const unsubscribe = run?.runner.shared.listeners.outage.add(() => settle(DISCARDED))
     run?.process.run(() => {
       unsubscribe?.()
       if (attempt.outcome !== null) return

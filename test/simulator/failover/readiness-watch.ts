@@ -25,7 +25,8 @@ export class ReadinessWatch {
     this.#outage = outage
     this.#startMs = world.time.now
     this.#hangUps = world.replicas.map(() => 0)
-    for (const { id, runner } of world.replicas) runner?.onOutage(() => (this.#hangUps[id] as number)++)
+    for (const { id, runner } of world.replicas)
+      runner?.shared.listeners.outage.add(() => (this.#hangUps[id] as number)++)
     if (Object.values(outage.faults).includes('slow')) this.#sample()
   }
 

@@ -1,4 +1,4 @@
-import { STALL_MS } from '../../../src/consensus/node/member/pauses.ts'
+import { STALL_MS } from '../../../src/consensus/node/member/outages.ts'
 import { ErrorCode } from '../../../src/core/base/errors.ts'
 import { memberAddress } from '../../support/clusters/members.ts'
 import type { Directory } from '../cluster/directory.ts'

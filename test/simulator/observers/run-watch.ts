@@ -123,8 +123,8 @@ export class RunWatch {
       }
       return carried
     }
-    const reconfigure = member.reconfigure.bind(member)
-    member.reconfigure = (next) => {
+    const reconfigure = member.epochEnd.propose.bind(member.epochEnd)
+    member.epochEnd.propose = (next) => {
       if (epochs.proposed(next)) this.#handlers.reached('rolls over')
       return reconfigure(next)
     }
@@ -145,14 +145,14 @@ export class RunWatch {
   count(): void {
     const { counters } = this.#world
     this.#member?.count()
-    const { exceeded } = this.#run.runner.maxAllowances
+    const { exceeded } = this.#run.runner.shared.maxAllowances
     for (const [what, count] of Object.entries(exceeded)) counters.add(`commands refused: ${what}`, count)
     if (this.#checkpointing) counters.add('checkpoints that a crash interrupts')
     const { isReleased, hasFailed } = this.#run.releases
     if (isReleased && !hasFailed) counters.add('loads that a crash interrupts')
     if (this.#closing === 'begun') counters.add('closing checkpoints that a crash interrupts')
     if (this.#closing === 'whole') counters.add('crashes between closing and the next epoch')
-    if (this.#run.runner.members === null && this.#run.runner.notReady?.startsWith('joining') === true) {
+    if (this.#run.runner.members === null && this.#run.runner.notReady?.kind === 'joining') {
       counters.add('learners that crash while they fetch')
     }
     for (const [level, count] of Object.entries(this.#run.space?.transitions ?? {}))

@@ -6,6 +6,7 @@ import { realClock } from '../../../src/consensus/node/base/clock.ts'
 import { Drain } from '../../../src/consensus/node/base/drain.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
+import type { NotReady } from '../../../src/consensus/node/base/not-ready.ts'
 import type {
   Backup,
   ChangeRequest,
@@ -16,12 +17,12 @@ import type {
   Respond,
   Status,
 } from '../../../src/consensus/node/base/requests.ts'
+import { notReadyRefusal, type Requests } from '../../../src/consensus/node/base/requests.ts'
 import { Security } from '../../../src/consensus/node/base/security.ts'
 import { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import { readU32 } from '../../../src/core/base/bytes.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
-import type { StoreRequests } from '../../../src/store/requests.ts'
-import { Users } from '../../../src/store/users/users.ts'
+import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 
 const PUT_DONE = Uint8Array.of(0)
 
@@ -33,20 +34,19 @@ export function fakeMember(id: number, client = ''): FakeMember {
 }
 
 /** A fake replica for front ends that need no cluster: it reports what a test sets, and executes every command. */
-export class FakeRequests implements StoreRequests {
+export class FakeRequests implements Requests {
   readonly drain = new Drain()
   readonly maxAllowances = new MaxAllowances()
   id: number | null
   clusterId: string | null = 'c1'
   clientUrl = ''
   clientUrls: readonly string[] = []
-  notReady: string | null = null
+  notReady: NotReady | null = null
   readonly token = ''
   readonly security = new Security(null, SILENT)
   readonly budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: 2000 })
   readonly ageMs = null
-  readonly users = new Users()
-  readonly keys = null
+  readonly machine = new KeyValueMachine()
   version = '1.2.0'
   format = 10
   epoch = 0
@@ -94,7 +94,7 @@ export class FakeRequests implements StoreRequests {
     this.present = members
     this.clientUrls = members.map(({ client }) => client)
     this.leaving = leaving
-    if (leaving) this.notReady = 'this replica was removed from the cluster'
+    if (leaving) this.notReady = { kind: 'removed', text: 'this replica was removed from the cluster' }
     this.turn()
   }
 
@@ -112,7 +112,7 @@ export class FakeRequests implements StoreRequests {
   submit(group: Uint8Array, respond: Respond): void {
     if (this.notReady !== null) {
       this.refused++
-      return respond({ outcome: 'refused', code: 'not_ready', message: this.notReady })
+      return respond(notReadyRefusal(this.notReady))
     }
     const commands = readU32(group, 8)
     const execute = () => {
@@ -149,7 +149,7 @@ export class FakeRequests implements StoreRequests {
       format: this.format,
       clusterVersion: OWN_CLUSTER_VERSION,
       ready: this.notReady === null,
-      reason: this.notReady ?? '',
+      reason: this.notReady?.text ?? '',
       replicas: this.present.map(({ id, client, up }) => ({ id, client, up })),
       ...statusOf(this.metrics()),
       roundTripMs: {},

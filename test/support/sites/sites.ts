@@ -168,7 +168,7 @@ export async function withSites(
       new Site(cluster, id, machines[id] as KeyValueStore, Math.min(...(roundTripMs[id] as number[]).toSpliced(id, 1)))
     const sites = roundTripMs.map((_, id) => siteOf(id)) as [Site, Site, Site]
     const sleep = (ms: number) => new Promise<void>((resolve) => time.after(ms, resolve))
-    for (const { memoryLimit } of members) memoryLimit.setOwn(memoryLimitBytes)
+    for (const { shared } of members) shared.memoryLimit.setOwn(memoryLimitBytes)
     let hasEnded = false
     const ended = sleep(500)
       .then(() => body({ sites, sleep, network }))

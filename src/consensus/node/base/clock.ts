@@ -1,23 +1,11 @@
+import type { Clock } from '../../base/clock.ts'
 import { accepts } from '../../system/accepts.ts'
 import { repeat } from '../../system/housekeeping.ts'
-import type { LoopClock } from '../flow/scheduler.ts'
-
-/**
- * The clock and timers of a replica. Implementations: {@link realClock}, the simulator's, and that of
- * `testCluster`. A scheduled action never runs before the call returns.
- */
-export interface Clock extends LoopClock {
-  /** Unix time of this machine, in ms. It may be wrong, and may jump. */
-  wall(): number
-  /** The CPU time that this process has used, in ms. It stands still while the process is paused. */
-  cpu(): number
-  /** Runs `action` every `ms`, until the returned function is called. With whole seconds, it may start early. */
-  every(ms: number, action: () => void): () => void
-}
 
 /** The timers are captured at load time: a test that installs fake timers would otherwise stall the replica. */
 const { setImmediate, setTimeout } = globalThis
 
+/** The clock of a replica on Node. */
 export const realClock: Clock = {
   now: performance.now.bind(performance),
   wall: () => Date.now(),
@@ -34,9 +22,4 @@ export const realClock: Clock = {
     setTimeout(action, Math.max(ms, 0))
   },
   every: repeat,
-}
-
-/** Resolves after `ms` on the clock. */
-export function pause(clock: Clock, ms: number): Promise<void> {
-  return new Promise((resolve) => clock.after(ms, resolve))
 }

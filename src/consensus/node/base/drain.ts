@@ -1,4 +1,4 @@
-import { type Clock, pause } from './clock.ts'
+import { type Clock, pause } from '../../base/clock.ts'
 
 /** The default time limit of a drain. */
 export const DRAIN_TIMEOUT_MS = 15_000

@@ -1,14 +1,16 @@
-import { EpaxosError, type ErrorCode, type Outcome } from '../../../core/base/errors.ts'
+import { EpaxosError, ErrorCode, type Outcome } from '../../../core/base/errors.ts'
 import type { InstanceId } from '../../../core/engine/engine.ts'
 import type { ClusterVersion } from '../../../core/protocol/cluster-version.ts'
 import type { Consistency } from '../../codec/client-messages.ts'
 import type { StreamPlace } from '../../execution/allowance.ts'
+import type { StateMachine } from '../../execution/machine.ts'
 import type { Metrics, StatusMetrics } from '../../metrics/metrics.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
 import type { ServerKind } from '../../transport/server.ts'
 import type { Account, MemoryBudget } from '../flow/memory-budget.ts'
 import type { Drain } from './drain.ts'
 import type { MaxAllowances } from './max-allowances.ts'
+import type { NotReady } from './not-ready.ts'
 import type { Security } from './security.ts'
 
 export { MAX_NOTICE_BYTES } from '../../../core/codec/primitives/limits.ts'
@@ -44,6 +46,8 @@ export type GroupResponse =
       readonly outcome: Outcome
       readonly code: ErrorCode
       readonly message: string
+      /** Present if the group was refused because of {@link Requests.notReady}. */
+      readonly notReady?: NotReady['kind']
       /**
        * Present if the outcome is unknown and this replica may still execute the group. Call it before the callback
        * returns: `listener` then gets the final response, when the group has executed or never can. If that one is
@@ -112,9 +116,6 @@ export interface Stream {
 
 export { OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
 
-/** Why a replica is not ready from the end of a long pause, or a long command, until it has begun the outage. */
-export const PAUSED = 'the process was paused or busy'
-
 export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
 
 /** The requester of internal commands. */
@@ -124,6 +125,11 @@ export const REPLICA_ITSELF: Requester = { acceptsLargeReplies: false, origin: '
 export function refusalBy(error: unknown): Exclude<GroupResponse, { outcome: 'done' }> {
   if (!(error instanceof EpaxosError)) throw error
   return { outcome: 'refused', code: error.code, message: error.message }
+}
+
+/** Returns the refusal of a replica that is not ready. */
+export function notReadyRefusal({ kind, text }: NotReady): GroupResponse {
+  return { outcome: 'refused', code: ErrorCode.notReady, message: text, notReady: kind }
 }
 
 /**
@@ -257,6 +263,8 @@ export interface Instances {
 
 /** The interface through which front ends (HTTP, the client WebSocket, the library) use a replica. */
 export interface Requests {
+  /** The state machine, for hints from the local state. Commands must go through {@link submit} or {@link read}. */
+  readonly machine: StateMachine
   /** The TLS configuration of all servers of the replica. Each server registers its listen address here. */
   readonly security: Security
   /** Every port reserves from it what it holds for its clients. */
@@ -280,7 +288,7 @@ export interface Requests {
    * Null if the replica accepts requests; otherwise the reason. A replica that is not ready serves only `stale` and
    * `min` reads.
    */
-  readonly notReady: string | null
+  readonly notReady: NotReady | null
 
   /**
    * Submits a group of commands (groups.ts) and copies its bytes. `respond` is called exactly once, synchronously if
@@ -382,4 +390,18 @@ export interface Requests {
    * of remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
    */
   onOutage(listener: () => void): () => void
+}
+
+/** The key under which a `Replica` has its {@link Requests}. It is a symbol, because they are not a public API. */
+export const REQUESTS = Symbol('requests')
+
+/**
+ * Returns the requests of a `Replica`. An implementation of {@link Requests} is returned as it is. Throws an
+ * `EpaxosError` with code `configuration` for anything else.
+ */
+export function requestsOf(replica: Requests | { readonly [REQUESTS]: Requests | undefined }): Requests {
+  const requests = (replica as { [REQUESTS]?: Requests } | null)?.[REQUESTS] ?? (replica as Requests | null)
+  if (typeof requests?.submit === 'function') return requests
+  const got = replica instanceof Promise ? 'a Promise; await it' : typeof replica
+  throw new EpaxosError(ErrorCode.configuration, `invalid replica: must be the result of Replica.open, got ${got}`)
 }

@@ -1,12 +1,13 @@
 import type { ErrorCode } from '../../../core/base/errors.ts'
 import type { CoreHandle } from '../../../core/protocol/handle.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { Executor } from '../../execution/executor.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { MemberIdentity } from '../../transport/transport.ts'
 import type { MemoryBudget } from '../flow/memory-budget.ts'
-import type { Clock } from './clock.ts'
 import type { Logger } from './logger.ts'
 import type { MaxAllowances } from './max-allowances.ts'
+import type { NotReady } from './not-ready.ts'
 
 /**
  * A component of a member, with hooks that the member calls at fixed points of a turn of the event loop. All hooks are
@@ -53,7 +54,7 @@ export interface PartOptions {
   /** The agreed time (`Timestamps.stamp`); null while it is unknown. */
   readonly time: () => number | null
   /** Null if the member is ready to serve clients; otherwise the reason. */
-  readonly notReady: () => string | null
+  readonly notReady: () => NotReady | null
   /** Schedules a turn. */
   readonly arm: () => void
   /** Stops the replica with a fatal error. */

@@ -1,5 +1,5 @@
+import type { Clock } from '../../base/clock.ts'
 import type { Overrun } from '../../execution/allowance.ts'
-import type { Clock } from './clock.ts'
 import type { Logger } from './logger.ts'
 
 /** The time in which a replica earns the full credit, and for which a long pause closes it. */

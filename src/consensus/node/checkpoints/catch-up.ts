@@ -9,6 +9,7 @@ import type { IncrementalRestore } from '../../execution/machine.ts'
 import { type MachineGate, RELEASED } from '../../execution/machine-gate.ts'
 import type { CheckpointReader, CheckpointReceiver, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { MemberIdentity } from '../../transport/transport.ts'
+import type { NotReady } from '../base/not-ready.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import { CheckpointFetcher } from './checkpoint-fetcher.ts'
 import { CheckpointSender, executedBy } from './checkpoint-sender.ts'
@@ -106,8 +107,9 @@ export class CatchUp implements TurnPart {
   }
 
   /** Why this replica serves no clients while execution is paused. */
-  get reason(): string {
-    return `behind: ${this.#isLoading ? 'loading a checkpoint' : (this.#fetcher.waitsFor ?? 'a checkpoint is needed')}`
+  get reason(): NotReady {
+    const step = this.#isLoading ? 'loading a checkpoint' : (this.#fetcher.waitsFor ?? 'a checkpoint is needed')
+    return { kind: 'needs checkpoint', text: `behind: ${step}` }
   }
 
   get dueMs(): number {

@@ -4,12 +4,13 @@
  *
  * It is the only checkpoint of a separate store, because a directory with an ordinary checkpoint has been a member.
  */
+
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { type ClusterVersion, clusterVersionOf, versionsOf } from '../../../core/protocol/cluster-version.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { beginMachineRestore, captureMachine, MACHINE_SECTIONS } from '../../execution/machine-snapshot.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
-import type { Clock } from '../base/clock.ts'
 import { knownWith } from '../identity/own-directory.ts'
 import { corruptDirectory } from './epoch-start.ts'
 import { inSlices } from './slices.ts'

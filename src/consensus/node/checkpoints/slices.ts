@@ -1,6 +1,6 @@
+import type { Clock } from '../../base/clock.ts'
 import { Budget, type LongCommandListener } from '../../execution/batch-execution.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import type { Clock } from '../base/clock.ts'
 
 /** About 10 ms for a machine as fast as the key-value store. */
 export const WORK_PER_TURN = 8 << 20

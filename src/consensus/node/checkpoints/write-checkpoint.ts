@@ -8,10 +8,10 @@ import {
   emptySnapshotHead,
   type SnapshotHead,
 } from '../../../core/protocol/snapshot.ts'
+import type { Clock } from '../../base/clock.ts'
 import { MACHINE_SECTIONS } from '../../execution/machine-snapshot.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoints.ts'
-import type { Clock } from '../base/clock.ts'
 import { EPOCH_SECTION, type EpochStart, encodeEpochStart } from './epoch-start.ts'
 
 /** The sections that hold the applied state, which is all that a backup needs. */

@@ -2,6 +2,7 @@ import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.
 import type { Vector } from '../../../core/engine/engine.ts'
 import { FootprintBuilder } from '../../../core/engine/footprint.ts'
 import type { CoreStatus } from '../../../core/protocol/handle.ts'
+import type { Clock } from '../../base/clock.ts'
 import { decodeToken, encodeToken } from '../../codec/token.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
@@ -11,11 +12,13 @@ import { limitsWithin, SESSION_LIMITS } from '../../execution/sweep.ts'
 import { isWatch } from '../../execution/watch.ts'
 import { DurationHistogram } from '../../metrics/durations.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import { type Clock, realClock } from '../base/clock.ts'
+import { realClock } from '../base/clock.ts'
+import { DISK_FULL, isOnlyBehind, type NotReady } from '../base/not-ready.ts'
 import {
   ANY_REQUESTER,
   type Consistency,
   MAX_LOCAL_AGE_MS,
+  notReadyRefusal,
   type ReadMode,
   type Requester,
   type Respond,
@@ -23,7 +26,7 @@ import {
   type Stream,
 } from '../base/requests.ts'
 import { probedLate } from './reads/read-groups.ts'
-import { type Freshness, isOnlyBehind } from './reads/readiness.ts'
+import type { Freshness } from './reads/readiness.ts'
 import type { Reads } from './reads/reads.ts'
 import type { StaleReads } from './reads/stale-reads.ts'
 import type { AgreedTime } from './time/agreed-time.ts'
@@ -35,11 +38,10 @@ import type { Proposals } from './writes/proposals.ts'
 
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {
-  readonly options: { readonly machine: StateMachine }
+  readonly options: { readonly machine: StateMachine; readonly shares: { readonly sessionBytes: number } }
   readonly core: Pick<CoreStatus, 'executed' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before' | 'mayBeDue'>
-  readonly shares: { readonly sessionBytes: number }
   readonly proposals: Proposals
   readonly reads: Reads
   readonly staleReads: StaleReads
@@ -50,8 +52,8 @@ export interface ServingParts {
   readonly epoch: number
   /** Null until the cluster is bootstrapped. */
   readonly clusterId: string | null
-  /** True while the disk is full: only stale reads are served. */
-  readonly suspended: boolean
+  /** While the disk is full, the member is suspended, and serves only stale reads. */
+  readonly state: { readonly isSuspended: boolean }
   /** Schedules a turn. */
   arm(): void
   /** Returns the id of a chain that no replica has used before. */
@@ -60,9 +62,9 @@ export interface ServingParts {
 
 /** Why the replica cannot serve clients, in any epoch. Each field is null if it can. */
 interface Availability {
-  readonly notReady: string | null
+  readonly notReady: NotReady | null
   /** Like `notReady`, for reads that need no quorum. */
-  readonly notReadable: string | null
+  readonly notReadable: NotReady | null
 }
 
 /**
@@ -84,8 +86,8 @@ export class ClientRequests {
     () => (this.#serving as ServingParts).newChain(),
     () => this.#clock.now(),
     () => {
-      const { shares, core } = this.#serving as ServingParts
-      return limitsWithin(shares.sessionBytes, SESSION_LIMITS).sessions / core.quorums.replicas
+      const { options, core } = this.#serving as ServingParts
+      return limitsWithin(options.shares.sessionBytes, SESSION_LIMITS).sessions / core.quorums.replicas
     },
   )
   #serving: ServingParts | null = null
@@ -119,7 +121,7 @@ export class ClientRequests {
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     // A put-back must not wait for a replica that may never catch up.
     if (reason !== null && !(requester.origin === 'replica' && isOnlyBehind(reason)))
-      return counted({ outcome: 'refused', code: ErrorCode.notReady, message: reason })
+      return counted(notReadyRefusal(reason))
     const serving = this.#serving as ServingParts
     const isQuery = !isWatching && startsWithQuery(group, serving.options.machine)
     // A stale read usually responds before this call returns.
@@ -141,7 +143,7 @@ export class ClientRequests {
   /** See `Replica.readStale`. */
   readStale(command: Uint8Array): Uint8Array {
     const reason = this.#whyNot('stale')
-    if (reason !== null) throw new CommandError(ErrorCode.notReady, 'refused', reason)
+    if (reason !== null) throw new CommandError(ErrorCode.notReady, 'refused', reason.text)
     return (this.#serving as ServingParts).staleReads.read(command)
   }
 
@@ -164,10 +166,10 @@ export class ClientRequests {
   }
 
   /** Why a request with this consistency is refused now, or null. The later stages do not check this again. */
-  #whyNot(consistency: Consistency): string | null {
+  #whyNot(consistency: Consistency): NotReady | null {
     if (consistency === 'log' || consistency === 'linearizable') return this.#replica.notReady
     const reason = this.#replica.notReadable
-    return reason === null && consistency === 'min' && this.#serving?.suspended === true ? 'the disk is full' : reason
+    return reason === null && consistency === 'min' && this.#serving?.state.isSuspended === true ? DISK_FULL : reason
   }
 
   /** Throws an `EpaxosError` if the request is refused immediately; otherwise `respond` is called once. */
@@ -225,7 +227,7 @@ function dispatchQuery(
 ): void {
   if (consistency === 'log')
     throw new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
-  if (to.suspended) throw new EpaxosError(ErrorCode.notReady, 'the disk is full')
+  if (to.state.isSuspended) throw new EpaxosError(ErrorCode.notReady, DISK_FULL.text)
   to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond, requester)
 }
 

@@ -9,10 +9,13 @@ import {
   rolledOver,
   rowOf,
 } from '../../../core/protocol/membership.ts'
+import { type Clock, pause } from '../../base/clock.ts'
 import { parseAddress } from '../../transport/links.ts'
-import type { Claim } from '../../transport/transport.ts'
+import type { Claim, Transport } from '../../transport/transport.ts'
 import { isAnyHost } from '../base/addresses.ts'
 import type { ChangeRequest } from '../base/requests.ts'
+import type { ClusterView } from './cluster-view.ts'
+import type { NodeState } from './node-state.ts'
 
 const GIVE_WAY_MS = 500
 
@@ -50,18 +53,12 @@ function typed<Value>(name: string, value: Value, type: 'string' | 'number' | 'b
   throw new EpaxosError(ErrorCode.badChange, `invalid ${name} of a change: must be a ${type}, got ${typeof value}`)
 }
 
-/** The view of the cluster against which a change is validated. */
-export interface ClusterView {
-  /** Returns the identity of the replica at an address. */
-  readonly probe: (address: string) => Promise<Claim>
-  readonly pause: (ms: number) => Promise<void>
-  /** The incarnation of a member's data directory; null if unknown. */
-  readonly incarnationOf: (id: number) => Uint8Array | null
-  readonly isUp: (id: number) => boolean
-  /** The address that a replica reports for itself; null if unknown. */
-  readonly addressOf: (id: number) => string | null
-  /** False for a member that is known to have durability "memory": it cannot follow a change. */
-  readonly isDurable: (id: number) => boolean
+/** What it takes to validate a change, and to ask a learner for its identity. */
+export interface ChangeContext {
+  readonly node: NodeState
+  readonly cluster: ClusterView
+  readonly transport: Transport
+  readonly clock: Clock
 }
 
 /**
@@ -72,11 +69,12 @@ export async function changeOf(
   members: Membership,
   request: PlannedChange,
   force: boolean,
-  cluster: ClusterView,
+  context: ChangeContext,
 ): Promise<Membership> {
+  const { cluster } = context
   const incarnationOf = incarnationsOf(members, cluster)
   const joins = request.kind === 'add' || request.kind === 'replace'
-  const change = joins ? { ...request, learner: await learnerOf(members, request, cluster) } : request
+  const change = joins ? { ...request, learner: await learnerOf(members, request, context) } : request
   const next = applyChange(members, change, incarnationOf)
   if (!force) checkQuorum(members, next, cluster)
   return next
@@ -108,9 +106,9 @@ function incarnationsOf(members: Membership, cluster: ClusterView): IncarnationO
 }
 
 /** Throws an `EpaxosError` with code `no_quorum` if fewer than a quorum of the new members are up. */
-export function checkQuorum(members: Membership, next: Membership, { isUp }: Pick<ClusterView, 'isUp'>): void {
+export function checkQuorum(members: Membership, next: Membership, cluster: ClusterView): void {
   // A learner counts as up, because it has just responded to the probe.
-  if (hasQuorumUp(next, ({ id }) => rowOf(members, id) < 0 || isUp(id))) return
+  if (hasQuorumUp(next, ({ id }) => rowOf(members, id) < 0 || cluster.isUp(id))) return
   const message =
     'too few of the members after this change are up: the cluster would be unavailable until it has a quorum'
   throw new EpaxosError(ErrorCode.noQuorum, message)
@@ -120,9 +118,9 @@ export function checkQuorum(members: Membership, next: Membership, { isUp }: Pic
  * In epoch 0 each member uses the address list that it was started with. From epoch 1 on, all use the list of the
  * replica that proposed the change, so the lists must agree.
  */
-function addressConflict({ members }: Membership, { addressOf }: ClusterView): string | null {
+function addressConflict({ members }: Membership, cluster: ClusterView): string | null {
   for (const { id, address } of members) {
-    const reported = addressOf(id) ?? address
+    const reported = cluster.reportOf(id)?.address ?? address
     if (reported === address && !isAnyHost(parseAddress(reported).host)) continue
     const contradiction = `replica ${id} reports the address ${reported}, but is configured here as ${address}`
     return `${contradiction}: restart it with the address that all other members use for it, and --listen if needed`
@@ -131,20 +129,20 @@ function addressConflict({ members }: Membership, { addressOf }: ClusterView): s
 }
 
 /** A replica that is bootstrapping closes the link when it yields to an existing cluster, so it is probed twice. */
-async function probeTwice(address: string, { probe, pause }: ClusterView): Promise<Claim> {
+async function probeTwice(address: string, { node, transport, clock }: ChangeContext): Promise<Claim> {
   try {
-    return await probe(address)
+    return await transport.probe(address, node.members.nextId)
   } catch (error) {
     if ((error as EpaxosError).code !== ErrorCode.unreachable) throw error
-    await pause(GIVE_WAY_MS)
-    return await probe(address)
+    await pause(clock, GIVE_WAY_MS)
+    return await transport.probe(address, node.members.nextId)
   }
 }
 
 async function learnerOf(
   { members }: Membership,
   request: Extract<ChangeRequest, { kind: 'add' | 'replace' }>,
-  cluster: ClusterView,
+  context: ChangeContext,
 ): Promise<Learner> {
   // A replacement may reuse the address of the member that it replaces.
   const replaced = request.kind === 'replace' ? request.id : -1
@@ -154,7 +152,7 @@ async function learnerOf(
   if (member !== undefined) {
     throw new EpaxosError(ErrorCode.badChange, `${address} is already the address of member ${member.id}`)
   }
-  const claim = await probeTwice(address, cluster)
+  const claim = await probeTwice(address, context)
   if (claim.replicas === 0) {
     // All members will dial this address. Any other than the learner's own may not reach it from other machines.
     if (claim.address === address) return { address, incarnation: claim.incarnation }

@@ -6,33 +6,14 @@ import type { Shares } from '../../../core/protocol/messages.ts'
 import type { CommandLimits } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
-import type { Announcement, Identity, Transport } from '../../transport/transport.ts'
+import type { Identity, Transport } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { MemoryBudgetOptions } from '../flow/memory-budget.ts'
-import type { MemberOptions } from '../member/member-options.ts'
+import type { NodeOptions } from '../member/member-options.ts'
 import type { RequiredVersion } from './upgrade.ts'
 
-type Shared = Omit<
-  MemberOptions,
-  | 'machine'
-  | 'identity'
-  | 'epochs'
-  | 'epochStart'
-  | 'sessions'
-  | 'makeEngine'
-  | 'listener'
-  | 'ended'
-  | 'transport'
-  | 'memoryLimit'
-  | 'shares'
-  | 'notices'
-  | 'memoryBudget'
-  | 'maxAllowances'
-  | 'workCredit'
->
-
 export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
-  extends Shared,
+  extends NodeOptions,
     Pick<MemoryBudgetOptions, 'clientBudgetBytes' | 'smallBytes'> {
   /** The runner puts the machine behind a gate, and its parts get only that. */
   readonly machine: Machine
@@ -57,8 +38,6 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly upgradeAfterMs?: number
   /** Creates the engine for a later epoch; the first one uses `engine`. */
   readonly makeEngine?: (members: Membership) => Promise<Engine>
-  /** Called when a peer has connected. */
-  readonly linked?: (peer: number, identity: Announcement) => void
 }
 
 /** Derives a start nonce: each epoch and each bootstrap attempt counts as a separate start. */

@@ -1,11 +1,11 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
-import type { Clock } from '../base/clock.ts'
 import { type EpochStart, epochStartOf, memberWith } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
 import { type EnterEpochOptions, enterEpoch } from './enter-epoch.ts'
-import type { NodeView } from './epoch-links.ts'
+import type { NodeState } from './node-state.ts'
 
 export interface FollowOptions {
   /** The checkpoint of a peer in a later epoch, and the cluster id of that peer. */
@@ -14,8 +14,7 @@ export interface FollowOptions {
   readonly store: CheckpointStore
   readonly journal: Journal | null
   readonly clock: Clock
-  readonly current: Pick<NodeView, 'identity' | 'beginning' | 'member' | 'joining'>
-  readonly isClosing: () => boolean
+  readonly node: NodeState
   readonly failed: (error: Error) => void
 }
 
@@ -27,8 +26,8 @@ export interface FollowOptions {
  * or `closed` if the replica has closed or has changed epochs in the meantime.
  */
 export async function follow(options: FollowOptions): Promise<EpochStart | null> {
-  const { reader, clusterId, store, journal, clock, current } = options
-  const { identity, beginning, joining } = current
+  const { reader, clusterId, store, journal, clock, node } = options
+  const { identity, beginning, joining } = node
   const start = epochStartOf(reader)
   const named = start === null ? null : memberWith(start.members, identity.incarnation)
   // A member is preparing the change that adds this learner.
@@ -46,30 +45,30 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
     throw new EpaxosError(ErrorCode.malformed, 'a peer sent a checkpoint that does not list this replica as a member')
   }
   const throwIfAborted = () => {
-    if (options.isClosing()) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
+    if (node.isClosing) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
     // The replica may have votes in that epoch which the checkpoint lacks. `beginning` changes before `identity` does.
-    if (current.identity !== identity || current.beginning !== beginning) {
+    if (node.identity !== identity || node.beginning !== beginning) {
       throw new EpaxosError(ErrorCode.closed, 'this replica has entered another membership epoch in the meantime')
     }
   }
   // Read the whole checkpoint first, to detect corruption before this replica freezes its member.
   for (const { name } of reader.sections) await inSlices(reader.chunks(name), clock, throwIfAborted)
   throwIfAborted()
-  const records = (await current.member?.giveWay(start.members)) ?? []
+  const records = (await node.member?.epochEnd.giveWay(start.members)) ?? []
   const entering = { reader, start, store, cluster: identity.cluster, id, records, clock, throwIfAborted }
   await enterOrFail({ ...entering, journal: journal?.last ?? 0 }, options)
   return start
 }
 
 /** If the checkpoint cannot be written after the member was frozen for it, only a restart restores the old state. */
-async function enterOrFail(entering: EnterEpochOptions, { current, failed }: FollowOptions): Promise<void> {
-  const { member } = current
+async function enterOrFail(entering: EnterEpochOptions, { node, failed }: FollowOptions): Promise<void> {
+  const { member } = node
   try {
     await enterEpoch(entering)
   } catch (error) {
     if (member === null) throw error
     if (!(error instanceof EpaxosError) || error.code !== ErrorCode.storage) {
-      member.stay()
+      member.epochEnd.stay()
       throw error
     }
     failed(error)

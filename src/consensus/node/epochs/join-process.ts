@@ -1,11 +1,11 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { LogAsk, LogEnd, LogEntry, NotYet } from '../../../core/protocol/messages.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
-import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
 import { decodeEpochStart, type EpochStart, memberWith } from '../checkpoints/epoch-start.ts'
 import { writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
@@ -55,15 +55,11 @@ export class JoinProcess {
 
   /** Loads the checkpoint of a member, and then replicates from that member. */
   async learn(reader: CheckpointReader): Promise<void> {
-    const { machine, sessionLimits, send, clock, logger, failed } = this.#options
+    const { logger } = this.#options
     this.reset()
     this.#state = await LearnerState.load(reader, {
-      machine,
-      send,
-      clock,
-      failed,
+      ...this.#options,
       throwIfAborted: () => this.#assertRunning(),
-      ...(sessionLimits === undefined ? {} : { sessionLimits }),
       ended: (end) => this.#enter(end, reader.header.id),
       lost: () => {
         this.#state = null

@@ -1,5 +1,6 @@
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { Space } from '../member/space.ts'
+import type { NodeState } from './node-state.ts'
 
 /** How often a replica that is in no cluster checks that its data directory still exists. */
 const CHECK_MS = 1000
@@ -11,15 +12,10 @@ const CHECK_MS = 1000
  * Members run this check themselves. A bootstrapping member may still return to waiting, so the timer runs until the
  * returned function is called.
  */
-export function watchForMount(
-  space: Space,
-  clock: Clock,
-  isMember: () => boolean,
-  failed: (error: Error) => void,
-): () => void {
+export function watchForMount(space: Space, clock: Clock, node: NodeState, failed: (error: Error) => void): () => void {
   let isChecking = false
   return clock.every(CHECK_MS, () => {
-    if (isChecking || isMember()) return
+    if (isChecking || node.role.kind !== 'learner') return
     isChecking = true
     space
       .free()

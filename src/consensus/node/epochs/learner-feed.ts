@@ -1,8 +1,8 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { encodeRecords } from '../../../core/codec/core.ts'
 import { contains } from '../../../core/protocol/executed.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import {
-  type Batch,
   type CheckpointAsk,
   type LogAsk,
   type LogMessage,
@@ -10,8 +10,10 @@ import {
   type NotYet,
 } from '../../../core/protocol/messages.ts'
 import type { MemberRecord } from '../../../core/protocol/records.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
-import type { Clock } from '../base/clock.ts'
+import type { Transport } from '../../transport/transport.ts'
+import type { ClusterShares } from '../base/shares.ts'
 import { executedBy } from '../checkpoints/checkpoint-sender.ts'
 import { type EpochStart, encodeEpochStart, memberWith } from '../checkpoints/epoch-start.ts'
 import { superseded } from '../member/epoch-end.ts'
@@ -53,11 +55,10 @@ export interface LearnerFeedOptions {
   /** Checkpoints of this replica. */
   readonly store: CheckpointStore
   readonly send: (peer: number, message: LogMessage | NotYet) => void
-  readonly unsentBytes: (peer: number) => number
-  /** See `CoreOptions.readBatch`. */
-  readonly readBatch: (number: number, index: number) => Batch | null
-  /** Returns the memory that the feed may use, here and at the learner. */
-  readonly maxBytes: () => number
+  readonly transport: Pick<Transport, 'buffered'>
+  readonly core: Pick<CoreStatus, 'readBatch'>
+  /** The feed may use the share of the batches, here and at the learner. */
+  readonly shares: Pick<ClusterShares, 'batchBytes'>
   readonly clock: Clock
 }
 
@@ -151,7 +152,7 @@ export class LearnerFeed implements ExecutionListener {
     this.#offset += commands.length
     this.bytes += memoryOf(entry)
     if (isInJournal) this.oldestValue = Math.min(this.oldestValue, batchNumber)
-    if (this.#bytesBetween(0, this.#entries.length) > MAX_KEPT_BYTES || this.bytes > this.#options.maxBytes()) {
+    if (this.#bytesBetween(0, this.#entries.length) > MAX_KEPT_BYTES || this.bytes > this.#options.shares.batchBytes) {
       this.stop(lost('the write rate is too high'))
     }
   }
@@ -192,11 +193,6 @@ export class LearnerFeed implements ExecutionListener {
     if (progress?.peer !== peer) return
     progress.sent = progress.applied
     this.#sendEntries()
-  }
-
-  /** Stops the feed, unless the learner has caught up; in that case the change continues. */
-  interrupt(error: EpaxosError): void {
-    if (!this.#isCaughtUp) this.stop(error)
   }
 
   /** Stops the feed. `error` is reported if the learner has not caught up yet. */
@@ -280,12 +276,12 @@ export class LearnerFeed implements ExecutionListener {
   #sendEntries(): void {
     const progress = this.#progress
     if (progress === null || this.#stopped) return
-    const { epoch, send, unsentBytes, maxBytes } = this.#options
+    const { epoch, send, transport, shares } = this.#options
     const { peer, checkpoint, first } = progress
     const end = Math.min(this.#entries.length, progress.applied + WINDOW_BATCHES)
-    for (; progress.sent < end && unsentBytes(peer) <= LINK_BYTES; progress.sent++) {
+    for (; progress.sent < end && transport.buffered(peer) <= LINK_BYTES; progress.sent++) {
       // The learner holds what it has not applied.
-      if (this.#bytesBetween(progress.applied, progress.sent) > maxBytes()) break
+      if (this.#bytesBetween(progress.applied, progress.sent) > shares.batchBytes) break
       const entry = this.#entries[progress.sent] as Entry
       const { row } = entry
       const commands = this.#commandsOf(entry)
@@ -306,7 +302,7 @@ export class LearnerFeed implements ExecutionListener {
   /** Returns null if the journal is corrupt. The learner then starts again from a checkpoint. */
   #commandsOf({ commands, batchNumber, batchIndex }: Entry): Uint8Array | null {
     try {
-      return commands ?? this.#options.readBatch(batchNumber, batchIndex)?.commands ?? null
+      return commands ?? this.#options.core.readBatch?.(batchNumber, batchIndex)?.commands ?? null
     } catch (error) {
       if (error instanceof EpaxosError) return null
       throw error

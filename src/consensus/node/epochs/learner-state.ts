@@ -1,11 +1,11 @@
 import { clusterVersionOf } from '../../../core/protocol/cluster-version.ts'
 import { type LogAsk, type LogEnd, type LogEntry, MessageType, type NotYet } from '../../../core/protocol/messages.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { Budget } from '../../execution/batch-execution.ts'
 import { LearnerExecutor } from '../../execution/executor.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
-import type { Clock } from '../base/clock.ts'
 import { inSlices, turnBudget } from '../checkpoints/slices.ts'
 import { WINDOW_BATCHES } from './learner-feed.ts'
 

@@ -1,4 +1,3 @@
-import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { decodeFrame, encodeMessage } from '../../../core/codec/core.ts'
 import { sealedFrames, unsealed } from '../../../core/codec/frame.ts'
 import type { Executed } from '../../../core/protocol/executed.ts'
@@ -12,12 +11,14 @@ import {
   MessageType,
   type VersionRequired,
 } from '../../../core/protocol/messages.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
-import type { Claim, Transport } from '../../transport/transport.ts'
-import type { Clock } from '../base/clock.ts'
+import type { Claim, Identity, Transport } from '../../transport/transport.ts'
 import type { Logger } from '../base/logger.ts'
 import { CheckpointFetcher, type Needed } from '../checkpoints/checkpoint-fetcher.ts'
 import { CheckpointSender } from '../checkpoints/checkpoint-sender.ts'
+import type { Member } from '../member/member.ts'
+import type { JoinProcess } from './join-process.ts'
 
 /** The epoch number in cross-epoch frames, which carry no consensus messages. */
 export const GUEST_EPOCH = 0xffff_ffff
@@ -40,26 +41,16 @@ export interface OtherEpochLinksOptions {
   readonly logger: Logger
   /** The epoch of this replica's checkpoints; -1 for a learner, which has none. */
   readonly epoch: number
-  /**
-   * The epoch that this replica is in, or replicates as a learner; -1 if none. It may reach the next epoch by itself,
-   * so it waits before it fetches a checkpoint.
-   */
-  readonly reached: () => number
-  /** Whether this many bytes fit on the disk. */
-  readonly hasSpace: (bytes: number) => boolean
-  /** Whether this replica needs a peer's checkpoint to reach the later epoch, and can install one now. */
-  readonly mayEnter: (epoch: number) => boolean
+  readonly node: {
+    readonly identity: Identity
+    readonly member: Member | null
+    readonly joining: JoinProcess | null
+    readonly isClosing: boolean
+  }
   /** Enters the epoch of the checkpoint. Rejects with `corrupt` or `malformed` if the checkpoint is unusable. */
   readonly enter: (reader: CheckpointReader, clusterId: string) => Promise<void>
   /** Called for every cross-epoch message. Checkpoint transfer is handled by this class. */
   readonly heard: (from: number, message: CheckpointMessage | LogMessage | VersionRequired) => void
-  /**
-   * Called when a peer needs a checkpoint of this epoch and none contains the state yet. Returns how much of the next
-   * one is written, in percent.
-   */
-  readonly stateNeeded: () => number
-  /** An outvoted replica sends no checkpoint: a copy of a wrong state would give it a second vote. */
-  readonly isOutvoted: () => boolean
   readonly failed: (error: Error) => void
 }
 
@@ -91,7 +82,7 @@ export class OtherEpochLinks {
   #stopTimer: (() => void) | null = null
 
   constructor(options: OtherEpochLinksOptions) {
-    const { store, epoch, logger, transport } = options
+    const { store, epoch, logger, transport, node } = options
     this.#options = options
     this.#sender = new CheckpointSender({
       store,
@@ -100,7 +91,8 @@ export class OtherEpochLinks {
       arm: () => this.#arm(),
       send: (peer, message) => this.send(peer, message),
       unsentBytes: (peer) => transport.buffered(peer),
-      wanted: () => options.stateNeeded(),
+      // Any checkpoint of this epoch is sufficient.
+      wanted: () => node.member?.checkpointer?.neededByPeer(true) ?? 0,
     })
   }
 
@@ -118,7 +110,7 @@ export class OtherEpochLinks {
   #follow({ epoch, clusterId }: Claim): void {
     if (clusterId === null) return
     const nowMs = this.#options.clock.now()
-    const isBehind = this.#later !== null && this.#later.epoch > this.#options.reached()
+    const isBehind = this.#later !== null && this.#later.epoch > this.#reached
     const sinceMs = isBehind ? (this.#later as Later).sinceMs : nowMs
     this.#later = { epoch, clusterId, sinceMs, fetcher: this.#fetcher(epoch, clusterId) }
     this.laterEpoch = epoch
@@ -134,7 +126,7 @@ export class OtherEpochLinks {
     const claims = [...this.#peers.values()]
     if (claims.some((claim) => claim.epoch === epoch)) this.#linkedMs = nowMs
     if (nowMs - this.#linkedMs < LOST_MS) return
-    const reached = Math.max(this.#options.epoch, this.#options.reached())
+    const reached = Math.max(this.#options.epoch, this.#reached)
     const others = claims.filter((claim) => claim.epoch > reached && claim.epoch < epoch)
     const [latest] = others.sort((a, b) => b.epoch - a.epoch)
     if (latest !== undefined) this.#follow(latest)
@@ -155,7 +147,8 @@ export class OtherEpochLinks {
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)
-      if (this.#options.isOutvoted()) return
+      // A copy of a wrong state would give an outvoted replica a second vote.
+      if (this.#options.node.member?.core.isOutvoted) return
       this.#sender.receive(from, message, NOTHING, this.#options.clock.now())
       this.#startPolling()
     })
@@ -173,12 +166,12 @@ export class OtherEpochLinks {
   }
 
   #fetcher(epoch: number, clusterId: string): CheckpointFetcher {
-    const { store, logger, hasSpace, enter, failed } = this.#options
+    const { store, logger, node, enter, failed } = this.#options
     return new CheckpointFetcher({
       store,
       epoch,
       logger,
-      hasSpace,
+      hasSpace: (bytes) => node.member?.hasSpace(bytes) ?? true,
       failed,
       needed: () => ANY_CHECKPOINT,
       send: (peer, message) => this.send(peer, message),
@@ -199,8 +192,15 @@ export class OtherEpochLinks {
 
   /** Whether it is time to fetch a checkpoint of the later epoch. */
   #isTime({ epoch, sinceMs }: Later): boolean {
-    const { clock, reached, mayEnter } = this.#options
-    return (reached() < 0 || clock.now() - sinceMs >= AHEAD_MS) && mayEnter(epoch)
+    const { clock, node } = this.#options
+    if ((this.#reached >= 0 && clock.now() - sinceMs < AHEAD_MS) || node.isClosing) return false
+    return node.member === null ? (node.joining?.needs(epoch) ?? true) : node.member.epochEnd.makeWay()
+  }
+
+  /** The epoch that this replica is in, or replicates as a learner; -1 if none. */
+  get #reached(): number {
+    const { joining, identity } = this.#options.node
+    return joining?.epoch ?? identity.members?.epoch ?? -1
   }
 
   #arm(): void {
@@ -232,8 +232,3 @@ const ANY_CHECKPOINT: Needed = { lacking: { row: 0, slot: 1 }, executed: { prefi
 
 /** A replica from another epoch has executed nothing of this one. */
 const NOTHING: Executed = { prefix: [], runs: [] }
-
-/** Whether the error was caused by a peer's bytes rather than by this replica. */
-export function isForeign(error: unknown): error is EpaxosError {
-  return error instanceof EpaxosError && (error.code === ErrorCode.malformed || error.code === ErrorCode.tooLarge)
-}

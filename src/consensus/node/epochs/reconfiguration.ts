@@ -1,56 +1,28 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { supports } from '../../../core/protocol/cluster-version.ts'
 import { haveSameMembers, type MemberInfo, type Membership, rowOf } from '../../../core/protocol/membership.ts'
-import {
-  type CheckpointAsk,
-  type LogAsk,
-  type LogMessage,
-  MessageType,
-  type NotYet,
-} from '../../../core/protocol/messages.ts'
-import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
-import type { Claim, Transport } from '../../transport/transport.ts'
-import type { Clock } from '../base/clock.ts'
-import type { Logger } from '../base/logger.ts'
+import { type CheckpointAsk, type LogAsk, MessageType } from '../../../core/protocol/messages.ts'
+import type { CheckpointReader } from '../../storage/checkpoints.ts'
+import type { Claim } from '../../transport/transport.ts'
+import { BACKLOG_LIMIT_BYTES } from '../base/requests.ts'
+import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import { memberWith } from '../checkpoints/epoch-start.ts'
-import type { Backlog } from '../member/backlog.ts'
+import { ReadOfAll } from '../clients/reads/readiness.ts'
 import { isSuperseded, superseded } from '../member/epoch-end.ts'
-import type { MemberListener } from '../member/member-options.ts'
-import { type ClusterView, changeOf, checkQuorum, type PlannedChange, rolloverOf, whyUnchangeable } from './changes.ts'
-import { LearnerFeed, type LearnerFeedOptions } from './learner-feed.ts'
+import type { MemberListener, MemberOptions } from '../member/member-options.ts'
+import {
+  type ChangeContext,
+  changeOf,
+  checkQuorum,
+  type PlannedChange,
+  rolloverOf,
+  whyUnchangeable,
+} from './changes.ts'
+import { LearnerFeed } from './learner-feed.ts'
 import { EpochRollover } from './rollover.ts'
 
-export interface ReconfigurationOptions {
-  readonly members: () => Membership
-  readonly cluster: ClusterView
-  /** Null if this replica can accept a change; otherwise the reason. */
-  readonly notReady: () => string | null
-  /** Calls back when this replica has executed every write that any replica acknowledged before the call. */
-  readonly catchUp: (done: () => void) => void
-  /** Resolves when the change has executed here. */
-  readonly propose: (next: Membership) => Promise<void>
-  /** Whether this replica was removed and is no longer needed. */
-  readonly mayLeave: () => boolean
-  /** Null if no checkpoints are kept; the membership then cannot change. */
-  readonly store: CheckpointStore | null
-  /** See `StateCopies.checkpoint`. */
-  readonly checkpoint: () => Promise<CheckpointReader>
-  readonly transport: Pick<Transport, 'dial' | 'drop' | 'buffered'>
-  /** Sends a cross-epoch message: to a non-member, or to a member about the epoch itself. */
-  readonly send: (peer: number, message: LogMessage | NotYet) => void
-  /** Returns a reader for the batches of the current epoch. */
-  readonly batchReader: () => LearnerFeedOptions['readBatch']
-  /** See `LearnerFeedOptions.maxBytes`. */
-  readonly feedBytes: () => number
-  /** See {@link EpochRollover}. */
-  readonly backlogLimitBytes: number
-  readonly backlog: () => Backlog | null
-  readonly hasSpace: (bytes: number) => boolean
-  /** Whether the initial state of the epoch is being written to disk. */
-  readonly isWritingState: () => boolean
-  readonly clock: Clock
-  readonly logger: Logger
-}
+type ReconfigurationOptions = ChangeContext &
+  Pick<MemberOptions, 'checkpoints' | 'backlogLimitBytes' | 'shares' | 'logger'>
 
 /** How long an operator's change waits for the replica to become ready in a new epoch. */
 const READY_MS = 5000
@@ -79,25 +51,23 @@ export class Reconfiguration {
   #awaited: (() => void)[] = []
 
   constructor(options: ReconfigurationOptions) {
-    const { backlogLimitBytes, backlog, hasSpace, notReady, isWritingState, clock, logger } = options
+    const { backlogLimitBytes = BACKLOG_LIMIT_BYTES, node, clock, logger } = options
     this.#options = options
     this.#rollover = new EpochRollover({
       limitBytes: backlogLimitBytes,
-      backlog,
-      hasSpace,
+      node,
       clock,
       logger,
-      isReady: () => notReady() === null,
       rollOver: () => this.#rollOver(),
-      isTransferring: () => this.#pendingRequests > 0 || isWritingState(),
+      isTransferring: () => this.#pendingRequests > 0 || node.member?.checkpointer?.isWritingState === true,
       notifyPeers: () => this.#postpone(),
     })
   }
 
   /** The warning for a member whose cluster could neither replace a member nor drop a backlog; null if it can. */
   get warning(): string | null {
-    const { members, cluster, store } = this.#options
-    const reason = store === null ? null : whyUnchangeable(members(), cluster)
+    const { node, cluster, checkpoints } = this.#options
+    const reason = checkpoints === undefined || node.member === null ? null : whyUnchangeable(node.members, cluster)
     return reason && `a member that fails could not be removed or replaced: ${reason}`
   }
 
@@ -106,14 +76,14 @@ export class Reconfiguration {
    * that are up, because the response reports their state.
    */
   async change(request: PlannedChange, force: boolean): Promise<void> {
-    const { members, cluster, mayLeave, notReady } = this.#options
-    this.#assertReady()
-    const down = members().members.filter(({ id }) => !cluster.isUp(id))
+    const { node, cluster } = this.#options
+    node.assertReady()
+    const down = node.members.members.filter(({ id }) => !cluster.isUp(id))
     await this.#changeInTurn(request, force)
     const isThere = ({ id }: MemberInfo) => cluster.isUp(id) || down.some((member) => member.id === id)
     // The caller may write immediately afterwards.
-    const isDone = () => notReady() === null && members().members.every(isThere)
-    await this.#until(() => mayLeave() || isDone(), LINKED_MS)
+    const isDone = () => node.notReady === null && node.members.members.every(isThere)
+    await this.#until(() => node.mayLeave || isDone(), LINKED_MS)
   }
 
   /** Runs the change after any rollover in progress, and retries it if a rollover supersedes it. */
@@ -125,13 +95,13 @@ export class Reconfiguration {
         await this.#ready()
       }
       for (let attempts = 1; ; attempts++) {
-        const before = this.#options.members()
+        const before = this.#options.node.members
         try {
           return await this.#run(() => this.#change(request, force))
         } catch (error) {
           if (attempts === MAX_ATTEMPTS || !isSuperseded(error)) throw error
           await this.#ready()
-          const after = this.#options.members()
+          const after = this.#options.node.members
           if (after.epoch === before.epoch || !haveSameMembers(before, after)) throw error
         }
       }
@@ -142,7 +112,7 @@ export class Reconfiguration {
 
   /** Waits for the links of an epoch that has just started, or is about to. */
   #ready(): Promise<void> {
-    return this.#until(() => this.#options.notReady() === null, READY_MS)
+    return this.#until(() => this.#options.node.notReady === null, READY_MS)
   }
 
   /** Waits for the condition, for at most `ms`. */
@@ -162,8 +132,8 @@ export class Reconfiguration {
 
   /** Starts a rollover. A change that supersedes it drops the backlog just as well. */
   async #rollOver(): Promise<void> {
-    const { members, cluster } = this.#options
-    const next = rolloverOf(members(), cluster)
+    const { node, cluster } = this.#options
+    const next = rolloverOf(node.members, cluster)
     const rollover = this.#run(() => this.#make(next)).catch((error) => {
       if (!isSuperseded(error)) throw error
     })
@@ -176,18 +146,14 @@ export class Reconfiguration {
 
   /** Notifies the other members that a state transfer is in progress here. */
   #postpone(): void {
-    const { members, cluster, send } = this.#options
-    const { epoch, members: all } = members()
-    for (const { id } of all) if (cluster.isUp(id)) send(id, { type: MessageType.notYet, epoch, percent: 0 })
-  }
-
-  #assertReady(): void {
-    const notReady = this.#options.notReady()
-    if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
+    const { node, cluster } = this.#options
+    const { epoch, members: all } = node.members
+    for (const { id } of all)
+      if (cluster.isUp(id)) node.otherEpochs?.send(id, { type: MessageType.notYet, epoch, percent: 0 })
   }
 
   async #run(change: () => Promise<void>): Promise<void> {
-    this.#assertReady()
+    this.#options.node.assertReady()
     if (this.#isRunning) throw new EpaxosError(ErrorCode.busy, 'another membership change is in progress')
     this.#isRunning = true
     try {
@@ -198,10 +164,10 @@ export class Reconfiguration {
   }
 
   async #change(request: PlannedChange, force: boolean): Promise<void> {
-    const { members, cluster } = this.#options
-    const before = members()
+    const { node, cluster } = this.#options
+    const before = node.members
     if (isMade(request, before)) return await this.#confirm(before)
-    const next = await changeOf(before, request, force, cluster)
+    const next = await changeOf(before, request, force, this.#options)
     const learner = next.members.find(({ id }) => rowOf(before, id) < 0)
     if (learner === undefined) return this.#make(next)
     try {
@@ -217,24 +183,25 @@ export class Reconfiguration {
 
   /** Confirms that the epoch is still current, and rejects otherwise: others may have moved on without this replica. */
   async #confirm({ epoch }: Membership): Promise<void> {
-    const { members, notReady, catchUp } = this.#options
+    const { node } = this.#options
     let isConfirmed = false
-    catchUp(() => {
+    const read = new ReadOfAll(() => {
       isConfirmed = true
     })
-    const isOver = () => members().epoch !== epoch
+    node.requireMember().core.read([read])
+    const isOver = () => node.members.epoch !== epoch
     await this.#until(() => isConfirmed || isOver(), READY_MS)
-    if (!isConfirmed && !isOver()) this.#assertReady()
-    if (!isConfirmed || isOver() || notReady() !== null) throw superseded()
+    if (!isConfirmed && !isOver()) node.assertReady()
+    if (!isConfirmed || isOver() || node.notReady !== null) throw superseded()
   }
 
   async #make(next: Membership): Promise<void> {
-    const { members, propose, mayLeave } = this.#options
-    if (next.epoch !== members().epoch + 1) throw superseded()
+    const { node } = this.#options
+    if (next.epoch !== node.members.epoch + 1) throw superseded()
     const begun = new Promise<void>((resolve) => this.#awaited.push(resolve))
-    await propose(next)
+    await node.requireMember().epochEnd.propose(next)
     await begun
-    if (members().epoch !== next.epoch && !mayLeave()) {
+    if (node.members.epoch !== next.epoch && !node.mayLeave) {
       const message = 'the replica was closed before it started the next epoch'
       throw new CommandError(ErrorCode.closed, 'unknown', message)
     }
@@ -242,21 +209,23 @@ export class Reconfiguration {
 
   /** Resolves when the learner has the state, except for the latest commands. */
   async #catchUpLearner({ id, address, incarnation }: MemberInfo): Promise<void> {
-    const { members, store, checkpoint, transport, send, clock, logger } = this.#options
-    if (store === null) throw new EpaxosError(ErrorCode.configuration, 'adding a member needs durability fsync')
+    const { node, checkpoints, shares, transport, clock, logger } = this.#options
+    if (checkpoints === undefined)
+      throw new EpaxosError(ErrorCode.configuration, 'adding a member needs durability fsync')
+    const { core, checkpointer } = node.requireMember()
     const feed = new LearnerFeed({
-      epoch: members().epoch,
+      epoch: node.members.epoch,
       incarnation: incarnation as Uint8Array,
-      store,
-      send,
+      store: checkpoints,
+      send: (peer, message) => node.otherEpochs?.send(peer, message),
       clock,
-      unsentBytes: (peer) => transport.buffered(peer),
-      readBatch: this.#options.batchReader(),
-      maxBytes: this.#options.feedBytes,
+      transport,
+      core,
+      shares,
     })
     this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'another replica is joining'))
     this.#feed = this.listener.feed = feed
-    const reader = await this.#checkpointFor(feed, checkpoint())
+    const reader = await this.#checkpointFor(feed, (checkpointer as Checkpointer).take())
     logger.info({ id, address, bytes: reader.bytes }, 'sending the state to a learner')
     feed.begin(reader)
     reader.close()
@@ -289,13 +258,13 @@ export class Reconfiguration {
 
   /** Cleans up after a join, successful or not. The end of the epoch may still be in transit to the learner. */
   #dismiss({ id, incarnation }: MemberInfo): void {
-    const { members, transport } = this.#options
+    const { node, transport } = this.#options
     // Another member's change may have added the learner in the next epoch, which has not started here yet.
     if (this.#feed?.hasEnded) return
     // Compare incarnations, because another replica may have been given the id.
-    if (memberWith(members(), incarnation as Uint8Array) !== null) return
+    if (memberWith(node.members, incarnation as Uint8Array) !== null) return
     this.#feed?.stop(new EpaxosError(ErrorCode.closed, 'the membership change has ended'))
-    if (rowOf(members(), id) < 0) transport.drop(id)
+    if (rowOf(node.members, id) < 0) transport.drop(id)
   }
 
   /** Whether a non-member may connect because it is about to be added. */
@@ -313,7 +282,7 @@ export class Reconfiguration {
     if (ask.type === MessageType.checkpointAsk) this.#rollover.onCheckpointRequest(from, ask)
     if (this.#feed !== null) this.#feed.onRequest(from, ask)
     else if (ask.type === MessageType.logAsk) {
-      this.#options.send(from, { type: MessageType.notYet, epoch: ask.epoch, percent: 0 })
+      this.#options.node.otherEpochs?.send(from, { type: MessageType.notYet, epoch: ask.epoch, percent: 0 })
     }
   }
 

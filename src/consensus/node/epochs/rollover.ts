@@ -1,17 +1,14 @@
 import type { CheckpointAsk } from '../../../core/protocol/messages.ts'
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
-import { type Backlog, isFar, type Lag } from '../member/backlog.ts'
+import type { NotReady } from '../base/not-ready.ts'
+import { isFar, type LagById } from '../member/backlog.ts'
+import type { Member } from '../member/member.ts'
 
 export interface EpochRolloverOptions {
   /** 0 for no limit. */
   readonly limitBytes: number
-  /** Null if the replica is suspended or is not a member. */
-  readonly backlog: () => Backlog | null
-  /** Whether this many bytes fit on the disk, in addition to the reserve. */
-  readonly hasSpace: (bytes: number) => boolean
-  /** Whether this replica may start an epoch change now. */
-  readonly isReady: () => boolean
+  readonly node: { readonly member: Pick<Member, 'backlog' | 'hasSpace'> | null; readonly notReady: NotReady | null }
   /** Whether this replica is sending the state to a learner, or writing it to disk for the first time in this epoch. */
   readonly isTransferring: () => boolean
   /** Notifies the other members that the epoch must not end yet; they call {@link EpochRollover.postpone}. */
@@ -116,9 +113,9 @@ export class EpochRollover {
   }
 
   #poll(): void {
-    const { backlog, isReady, isTransferring, notifyPeers, clock } = this.#options
+    const { node, isTransferring, notifyPeers, clock } = this.#options
     const nowMs = clock.now()
-    const kept = backlog()
+    const kept = node.member?.backlog ?? null
     if (kept === null) return
     const far = kept.lags.filter(isFar)
     this.#trackRejoins(far, nowMs)
@@ -132,18 +129,18 @@ export class EpochRollover {
       this.#notifiedPeersMs = nowMs
       return notifyPeers()
     }
-    if (!(kept.needsRollover || this.#exceedsLimit(kept.bytes)) || far.length === 0 || !isReady()) return
+    if (!(kept.needsRollover || this.#exceedsLimit(kept.bytes)) || far.length === 0 || node.notReady !== null) return
     if (this.#isRunning || nowMs < this.#retryMs || nowMs - this.#notifiedByPeerMs <= POSTPONE_MS) return
     void this.#rollOver(kept.bytes, far)
   }
 
   #exceedsLimit(bytes: number): boolean {
-    const { limitBytes, hasSpace } = this.#options
-    return limitBytes > 0 && (bytes > limitBytes || (bytes > LARGE_BYTES && !hasSpace(bytes)))
+    const { limitBytes, node } = this.#options
+    return limitBytes > 0 && (bytes > limitBytes || (bytes > LARGE_BYTES && node.member?.hasSpace(bytes) === false))
   }
 
   /** Tracks returning members, which have the epoch's initial state but still lack the writes since then. */
-  #trackRejoins(far: readonly Lag[], nowMs: number): void {
+  #trackRejoins(far: readonly LagById[], nowMs: number): void {
     for (const id of this.#rejoins.keys()) if (!far.some((lag) => lag.id === id)) this.#rejoins.delete(id)
     for (const { id, isUp, instances } of far) {
       const before = this.#rejoins.get(id)
@@ -159,7 +156,7 @@ export class EpochRollover {
     }
   }
 
-  async #rollOver(backlogBytes: number, far: readonly Lag[]): Promise<void> {
+  async #rollOver(backlogBytes: number, far: readonly LagById[]): Promise<void> {
     const { limitBytes, rollOver, clock, logger } = this.#options
     this.#isRunning = true
     const down = far.map(({ id }) => id)

@@ -6,10 +6,14 @@ import {
   maxClusterVersion,
   supports,
 } from '../../../core/protocol/cluster-version.ts'
-import type { MemberInfo, Membership } from '../../../core/protocol/membership.ts'
-import type { Clock } from '../base/clock.ts'
+import type { MemberInfo } from '../../../core/protocol/membership.ts'
+import { MessageType } from '../../../core/protocol/messages.ts'
+import { type Clock, pause } from '../../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
 import { isSuperseded } from '../member/epoch-end.ts'
+import type { ClusterView } from './cluster-view.ts'
+import type { NodeState } from './node-state.ts'
+import type { Reconfiguration } from './reconfiguration.ts'
 
 /** The cluster version that a binary must support to open the data directory of this replica. */
 export interface RequiredVersion {
@@ -22,24 +26,14 @@ export interface RequiredVersion {
 }
 
 export interface UpgradeOptions {
-  readonly members: () => Membership
-  /** The id of this replica, and the highest version that its binary supports. */
-  readonly id: () => number
+  readonly node: NodeState
+  readonly cluster: ClusterView
+  readonly reconfiguration: Pick<Reconfiguration, 'change'>
+  /** The highest version that the binary of this replica supports. */
   readonly known: ClusterVersion
-  /** The highest version that another member supports; null if this replica has not connected to it. */
-  readonly knownBy: (id: number) => ClusterVersion | null
-  /** Whether a member allows automatic upgrades. */
-  readonly autoUpgrades: (id: number) => boolean
-  readonly isUp: (id: number) => boolean
-  /** Null if this replica may change the epoch; otherwise the reason. */
-  readonly notReady: () => string | null
   readonly needs: RequiredVersion
-  /** Sends a member the version that the data directory of this replica requires. */
-  readonly notify: (id: number, version: ClusterVersion) => void
   /** How long all members must support a newer version before the automatic upgrade. */
   readonly afterMs: number
-  /** Starts the next epoch with the same members and this version. */
-  readonly upgradeTo: (version: ClusterVersion) => Promise<void>
   readonly clock: Clock
   readonly logger: Logger
 }
@@ -81,8 +75,8 @@ export class Upgrade {
 
   /** The highest version that any live member supports. */
   get highest(): ClusterVersion {
-    const { members, known } = this.#options
-    return maxClusterVersion([known, ...members().members.flatMap(({ id }) => this.#knownBy(id) ?? [])])
+    const { node, known } = this.#options
+    return maxClusterVersion([known, ...node.members.members.flatMap(({ id }) => this.#knownBy(id) ?? [])])
   }
 
   /**
@@ -93,11 +87,10 @@ export class Upgrade {
    * @param force n − f members are enough, and must include this one; the others need the new binary to rejoin
    */
   async run(force: boolean): Promise<void> {
-    const { members, known, notReady, clock, upgradeTo } = this.#options
-    const reason = notReady()
-    if (reason !== null) throw new EpaxosError(ErrorCode.notReady, reason)
+    const { node, reconfiguration, known, clock } = this.#options
+    node.assertReady()
     const { highest, lacking } = this
-    const { clusterVersion: version, quorums } = members()
+    const { clusterVersion: version, quorums } = node.members
     if (isSameClusterVersion(highest, version)) return
     const mayLack = force && supports(known, highest) ? quorums.crashes : 0
     if (lacking.length > mayLack)
@@ -105,13 +98,13 @@ export class Upgrade {
     await this.#need(highest)
     const endMs = clock.now() + CONFIRM_TIMEOUT_MS
     // The membership may change during the wait.
-    const silent = () => members().members.filter(({ id }) => !supports(this.#neededBy(id), highest))
-    const isConfirmed = () => silent().length <= Math.min(lacking.length, members().quorums.crashes)
+    const silent = () => node.members.members.filter(({ id }) => !supports(this.#neededBy(id), highest))
+    const isConfirmed = () => silent().length <= Math.min(lacking.length, node.members.quorums.crashes)
     while (!isConfirmed() && clock.now() < endMs) {
-      await new Promise<void>((resolve) => clock.after(CONFIRM_POLL_MS, resolve))
+      await pause(clock, CONFIRM_POLL_MS)
     }
     if (!isConfirmed()) throw incomplete(silent(), `did not confirm ${clusterVersionText(highest)}`)
-    await upgradeTo(highest)
+    await reconfiguration.change({ kind: 'upgrade', clusterVersion: highest }, false)
   }
 
   /** The members that are down or do not support the {@link highest} version. */
@@ -121,7 +114,7 @@ export class Upgrade {
       const known = this.#knownBy(id)
       return known === null || !supports(known, highest)
     }
-    return this.#options.members().members.filter(lacks)
+    return this.#options.node.members.members.filter(lacks)
   }
 
   /**
@@ -129,8 +122,8 @@ export class Upgrade {
    * too, because the others wait for that. A learner is notified again once it is a member.
    */
   onVersionNeeded(id: number, version: ClusterVersion): void {
-    const { id: own, known, needs, logger } = this.#options
-    if (own() < 0) return
+    const { node, known, needs, logger } = this.#options
+    if (node.role.kind === 'learner') return
     this.#needed.set(id, version)
     if (supports(needs.requiredVersion, version) || !supports(known, version)) return
     this.#need(version).catch((error) =>
@@ -149,30 +142,32 @@ export class Upgrade {
   }
 
   #notify(): void {
-    const { members, id: own, needs, notify } = this.#options
-    for (const { id } of members().members) if (id !== own()) notify(id, needs.requiredVersion)
+    const { node, needs } = this.#options
+    const { format, machine } = needs.requiredVersion
+    const message = { type: MessageType.versionRequired, epoch: node.members.epoch, format, machine }
+    for (const { id } of node.members.members) if (id !== node.identity.id) node.otherEpochs?.send(id, message)
   }
 
   #knownBy(id: number): ClusterVersion | null {
-    const { id: own, known, knownBy, isUp } = this.#options
-    if (id === own()) return known
-    return isUp(id) ? knownBy(id) : null
+    const { node, cluster, known } = this.#options
+    if (id === node.identity.id) return known
+    return cluster.isUp(id) ? (cluster.reportOf(id)?.known ?? null) : null
   }
 
   #neededBy(id: number): ClusterVersion {
-    const { id: own, needs, members } = this.#options
-    return id === own() ? needs.requiredVersion : (this.#needed.get(id) ?? members().clusterVersion)
+    const { node, needs } = this.#options
+    return id === node.identity.id ? needs.requiredVersion : (this.#needed.get(id) ?? node.members.clusterVersion)
   }
 
   #poll(): void {
-    const { members, needs, notReady, autoUpgrades, afterMs, clock, logger } = this.#options
-    if (notReady() !== null) return
-    const { clusterVersion: version, members: all } = members()
+    const { node, cluster, needs, afterMs, clock, logger } = this.#options
+    if (node.notReady !== null) return
+    const { clusterVersion: version, members: all } = node.members
     if (!isSameClusterVersion(needs.requiredVersion, version)) this.#notify()
     const nowMs = clock.now()
     const { highest } = this
     const isHigher = !isSameClusterVersion(highest, version)
-    const isUnanimous = this.lacking.length === 0 && all.every(({ id }) => autoUpgrades(id))
+    const isUnanimous = this.lacking.length === 0 && all.every(({ id }) => cluster.reportOf(id)?.autoUpgrade ?? true)
     if (!isHigher || !isUnanimous) this.#knownSinceMs = null
     else this.#knownSinceMs ??= nowMs
     if (this.#knownSinceMs === null || nowMs - this.#knownSinceMs < afterMs || nowMs < this.#retryMs) return

@@ -1,3 +1,5 @@
+import type { Clock } from '../../base/clock.ts'
+
 /** The time that bulk work gets in one iteration of the event loop. */
 const SLICE_MS = 10
 
@@ -11,17 +13,7 @@ const SCARCE_MS = 1000
 const EFFECT_ITERATIONS = 4
 
 /** What flow control needs of the replica's `Clock`. */
-export interface LoopClock {
-  /** Monotonic time, in ms. */
-  now(): number
-  /** The number of connections that the event loop has accepted. Absent without a real network. */
-  accepted?(): number
-  /** The time that the event loop has spent waiting for I/O and timers, in ms. Absent on virtual time. */
-  idle?(): number
-  /** Runs `action` after the event loop has processed pending I/O. */
-  soon(action: () => void): void
-  after(ms: number, action: () => void): void
-}
+export type LoopClock = Omit<Clock, 'wall' | 'every'>
 
 /**
  * Lets the bulk work of the clients of all ports take turns: long pipelines and large replies. A crowd
@@ -58,10 +50,10 @@ export class Scheduler {
   }
 
   /** Call this at short intervals while the replica is behind, and once afterwards. */
-  update(isLagging: boolean): void {
+  update(isBehind: boolean): void {
     const [clock, last] = [this.#clock, this.#window]
-    if (isLagging && last !== null && clock.now() < last.startMs + WINDOW_MS) return
-    const next = isLagging && clock.idle !== undefined ? { startMs: clock.now(), idleMs: clock.idle() } : null
+    if (isBehind && last !== null && clock.now() < last.startMs + WINDOW_MS) return
+    const next = isBehind && clock.idle !== undefined ? { startMs: clock.now(), idleMs: clock.idle() } : null
     const isScarce = last !== null && next !== null && 2 * (next.idleMs - last.idleMs) < next.startMs - last.startMs
     this.#window = next
     // A member that is suspended or has ended makes no new measurement.

@@ -1,8 +1,8 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { quorums } from '../../../core/protocol/quorums.ts'
+import type { Clock } from '../../base/clock.ts'
 import { parseAddress } from '../../transport/links.ts'
 import type { Claim, Identity, MemberIdentity } from '../../transport/transport.ts'
-import type { Clock } from '../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
 
 /**

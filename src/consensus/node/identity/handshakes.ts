@@ -2,6 +2,7 @@ import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import type { Claim, HandshakeState, Refusal, Verdict } from '../../transport/transport.ts'
 import type { Logger } from '../base/logger.ts'
+import type { NotReady } from '../base/not-ready.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Incarnations } from './incarnations.ts'
 
@@ -36,11 +37,12 @@ export class Handshakes implements TurnPart {
   }
 
   /** Null once the bootstrap is complete; otherwise the not-ready reason, which lists the missing members. */
-  get notBootstrapped(): string | null {
+  get notBootstrapped(): NotReady | null {
     const { incarnations } = this.#options
     if (incarnations.bootstrapped) return null
     const names = incarnations.missing.map((peer) => this.#nameOf(peer))
-    return `bootstrap: waiting for ${names.join(', ')}: the first start needs all members`
+    const text = `bootstrap: waiting for ${names.join(', ')}: the first start needs all members`
+    return { kind: 'bootstrapping', text }
   }
 
   /** Describes which peers refuse this replica and why; empty if none does. */
@@ -79,7 +81,7 @@ export class Handshakes implements TurnPart {
 
   poll(): void {
     const { clusterId, notBootstrapped } = this
-    const text = notBootstrapped ?? 'cluster bootstrapped: all members know each other'
+    const text = notBootstrapped?.text ?? 'cluster bootstrapped: all members know each other'
     if (text === this.#loggedBootstrap) return
     this.#loggedBootstrap = text
     this.#options.logger.info(notBootstrapped === null ? { clusterId } : {}, text)

@@ -1,9 +1,10 @@
 import type { Engine } from '../../../core/engine/engine.ts'
+import type { Lag } from '../../../core/protocol/floor.ts'
 import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
-import { Throttle } from '../clients/writes/groups/write-limits.ts'
+import { Throttle, type WriteLimits } from '../clients/writes/groups/write-limits.ts'
 
 /** A live member that lags by at most this many instances reaches the next epoch without a checkpoint. */
 const NEAR_INSTANCES = 256
@@ -15,15 +16,11 @@ export interface Backlog {
   /** See {@link BacklogMemory.needsRollover} and {@link Checkpointer.needsRollover}. */
   readonly needsRollover?: boolean
   /** Members that have not executed everything that is executed here. */
-  readonly lags: readonly Lag[]
+  readonly lags: readonly LagById[]
 }
 
-export interface Lag {
-  readonly id: number
-  readonly isUp: boolean
-  /** The number of instances that the member lacks. */
-  readonly instances: number
-}
+/** A {@link Lag} with the id of its member, which outlasts the epoch, instead of the row. */
+export type LagById = Omit<Lag, 'peer'> & { readonly id: number }
 
 /**
  * The approximate size of everything that is committed and not truncated: the index, outcomes and batches in memory,
@@ -38,7 +35,7 @@ export function backlogBytes(
 }
 
 /** Whether a member is down or lags so far that the backlog keeps growing. */
-export function isFar({ isUp, instances }: Omit<Lag, 'id'>): boolean {
+export function isFar({ isUp, instances }: Lag | LagById): boolean {
   return !isUp || instances > NEAR_INSTANCES
 }
 
@@ -64,10 +61,8 @@ export interface BacklogMemoryOptions {
   readonly isLimited: boolean
   /** The time after which a group that has not been proposed is refused. */
   readonly queueTimeoutMs: number
-  /** Speeds up a checkpoint in progress, for which a rollover may be waiting. */
-  readonly hasten: () => void
-  /** Sets the size above which writes are refused; infinite while they are not throttled. */
-  readonly accept: (maxBytes: number) => void
+  readonly checkpointer: Pick<Checkpointer, 'hasten'> | null
+  readonly limits: Pick<WriteLimits, 'maxWriteBytes'>
 }
 
 /**
@@ -118,16 +113,17 @@ export class BacklogMemory implements TurnPart {
   turned(nowMs: number): void {
     if (nowMs < this.#checkMs) return
     this.#checkMs = nowMs + CHECK_MS
-    const { core, engine, shares, isLimited, queueTimeoutMs, hasten, accept } = this.#options
+    const { core, engine, shares, isLimited, queueTimeoutMs, checkpointer, limits } = this.#options
     this.bytes = engine.bytes + core.backlog.bytes + OPEN_INSTANCE_BYTES * this.#openInstances()
     if (!isLimited) return
     this.#throttle.turned(nowMs)
     if (!this.#isThrottled) this.#freeMs = nowMs
     // The groups that were queued before would use up at once what the throttle allows in a long time.
     const maxBytes = this.#isThrottled && nowMs - this.#freeMs <= queueTimeoutMs ? 0 : this.#maxWriteBytes
-    accept(maxBytes)
+    limits.maxWriteBytes.memory = maxBytes
     this.isPaused = this.#isThrottled ? maxBytes === 0 : this.bytes > shares.backlogBytes
-    if (this.needsRollover) hasten()
+    // The rollover may be waiting for a checkpoint in progress.
+    if (this.needsRollover) checkpointer?.hasten()
   }
 
   /** Estimates the most instances that a member has received and not executed: by how many its lag has grown. */

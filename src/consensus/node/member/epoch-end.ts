@@ -1,21 +1,27 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { clusterVersionText, supports } from '../../../core/protocol/cluster-version.ts'
+import type { CoreHandle } from '../../../core/protocol/handle.ts'
 import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import { encodeMembership, tryDecodeMembership } from '../../../core/protocol/membership-bytes.ts'
 import type { MemberRecord } from '../../../core/protocol/records.ts'
+import { pause } from '../../base/clock.ts'
+import type { Executor } from '../../execution/executor.ts'
 import { encodeReconfigure } from '../../execution/groups.ts'
 import { onlyStatus, Status } from '../../execution/results.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import { knownTo } from '../../transport/transport.ts'
 import { type Respond, refusalBy } from '../base/requests.ts'
+import type { CatchUp } from '../checkpoints/catch-up.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { type FinalFields, writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
-import type { CarriedReads } from '../clients/reads/reads.ts'
-import type { KnownTime } from '../clients/time/expiries.ts'
-import type { UnexecutedGroup } from '../clients/writes/proposals.ts'
-import type { MemberParts } from './member-parts.ts'
+import type { CarriedReads, Reads } from '../clients/reads/reads.ts'
+import type { Expiries, KnownTime } from '../clients/time/expiries.ts'
+import type { Proposals, UnexecutedGroup } from '../clients/writes/proposals.ts'
+import type { Incarnations } from '../identity/incarnations.ts'
+import type { MemberOptions } from './member-options.ts'
+import type { MemberStateView } from './member-state.ts'
 
 /** The client requests that are pending when an epoch ends. */
 export interface InFlight {
@@ -35,23 +41,41 @@ export function refuse({ proposals, reads }: InFlight, code: ErrorCode, message:
 /** The retry delay after a failure to write the closing checkpoint. */
 const RETRY_MS = 2000
 
+/** What the end of an epoch stops, saves or hands over. */
+interface EndingParts {
+  readonly options: MemberOptions
+  readonly state: MemberStateView
+  readonly core: CoreHandle
+  readonly executor: Executor
+  readonly incarnations: Incarnations
+  readonly proposals: Proposals
+  readonly reads: Reads
+  readonly expiries: Pick<Expiries, 'lastKnown'>
+  readonly checkpointer: Checkpointer | null
+  readonly catchUp: CatchUp | null
+  freeze(isFrozen: boolean): void
+  fail(error: Error): void
+}
+
 /**
  * The end of an epoch on one member (protocol.md §11). Either a membership change executes here and the closing
  * checkpoint is written, or the peers are in a later epoch and this replica follows through one of their checkpoints.
  */
 export class EpochEnd {
-  readonly #member: MemberParts
+  readonly #member: EndingParts
   #begun = false
   #stopped = false
   /** The number of later-epoch checkpoints for which this member is frozen. */
   #entering = 0
 
-  constructor(member: MemberParts) {
+  constructor(member: EndingParts) {
     this.#member = member
   }
 
   /** Proposes a membership change; see `EpochRunner.change`. */
   propose(next: Membership): Promise<void> {
+    // The next epoch has not started here yet, so the proposal would never get a response.
+    if (this.#stopped) return Promise.reject(superseded())
     const { proposals } = this.#member
     const command = encodeReconfigure(encodeMembership(next))
     return new Promise((resolve, reject) => {
@@ -105,10 +129,10 @@ export class EpochEnd {
     options.listener.feed?.ends(next, incarnations.snapshot(members))
     this.#close(next, checkpointer).then(
       () => {
-        if (member.isRunning) options.ended(next)
+        if (member.state.isRunning) options.ended(next)
       },
       (error) => {
-        if (member.isRunning) member.fail(error as Error)
+        if (member.state.isRunning) member.fail(error as Error)
       },
     )
   }
@@ -144,7 +168,7 @@ export class EpochEnd {
         this.#member.freeze(false)
         if (this.#stopped || !(error instanceof EpaxosError)) throw error
         logger.error({ error: error.message }, 'failed to write the checkpoint for a membership change; retrying')
-        await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve))
+        await pause(clock, RETRY_MS)
       }
     }
   }
@@ -190,8 +214,8 @@ export class EpochEnd {
    * itself and is not fetching a checkpoint of its own epoch. It starts no such fetch from now on.
    */
   makeWay(): boolean {
-    const { isRunning, options, catchUp, executor } = this.#member
-    if (!isRunning || !options.epochs.isOpen) return false
+    const { state, options, catchUp, executor } = this.#member
+    if (!state.isRunning || !options.epochs.isOpen) return false
     catchUp?.overtake()
     return !executor.paused
   }
@@ -205,8 +229,8 @@ export class EpochEnd {
     const { incarnations, checkpointer, catchUp, options } = member
     const { epochs, logger, journal } = options
     const endsHere = () => new EpaxosError(ErrorCode.closed, 'this replica is already applying that membership change')
-    if (!member.isRunning || !epochs.isOpen) throw endsHere()
-    if (!member.isFrozen)
+    if (!member.state.isRunning || !epochs.isOpen) throw endsHere()
+    if (!member.state.isFrozen)
       logger.warn(
         { epoch: members.epoch },
         'replica is behind: peers are in a later membership epoch; fetching a checkpoint',

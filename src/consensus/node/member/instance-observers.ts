@@ -1,4 +1,6 @@
-import type { InstanceEvent } from '../../trace/events.ts'
+import type { InstanceId } from '../../../core/engine/engine.ts'
+import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
+import type { Instances } from '../base/requests.ts'
 
 /** The maximum number of new instances sampled per {@link WINDOW_MS}: 1,000 a second. The others are only counted. */
 const MAX_SAMPLED = 100
@@ -12,13 +14,18 @@ const MAX_ROWS = 32
 
 type InstanceObserver = (event: InstanceEvent) => void
 
+interface RecordingNode {
+  readonly member: { readonly recorder: Pick<Instances, 'account' | 'touching' | 'reach'> } | null
+}
+
 /**
  * The observers of a replica's instances, across epochs. An instance is sampled with all its steps or not at all. No
  * events are created while there is no observer.
  */
-export class InstanceObservers {
+export class InstanceObservers implements Instances {
   /** The number of instances that executed while there was an observer, but exceeded the sampling rate. */
   skipped = 0
+  readonly #node: RecordingNode
   readonly #callbacks = new Set<InstanceObserver>()
   /** The unexecuted instances, and whether each is sampled. */
   readonly #open = new Map<number, boolean>()
@@ -26,6 +33,22 @@ export class InstanceObservers {
   #windowMs = 0
 
   isObserved = false
+
+  constructor(node: RecordingNode) {
+    this.#node = node
+  }
+
+  account(row: number, slot: number): InstanceReport | null {
+    return this.#node.member?.recorder.account(row, slot) ?? null
+  }
+
+  touching(key: Uint8Array, max: number): readonly InstanceId[] {
+    return this.#node.member?.recorder.touching(key, max) ?? []
+  }
+
+  get reach(): KeyCoverage {
+    return this.#node.member?.recorder.reach ?? { lastMs: 0, isTruncated: false }
+  }
 
   observe(observer: InstanceObserver): () => void {
     this.#callbacks.add(observer)

@@ -2,7 +2,8 @@ import type { Vector } from '../../../core/engine/engine.ts'
 import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import { Refuses } from '../../../core/protocol/messages.ts'
 import type { Executor } from '../../execution/executor.ts'
-import type { TurnPart } from '../base/turn-part.ts'
+import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { NoticeExchange } from './notice-exchange.ts'
 
 /** A ready member that is this far behind gives up its clients. Any other must be within {@link CAUGHT_UP_MS}. */
 const LAG_MS = 2000
@@ -24,22 +25,19 @@ const MAX_CREDIT_MS = 60_000
 const CREDIT_SHARE = 0.1
 
 /** What a process remembers across epochs, in ms. */
-export interface LagHistory {
-  probationMs: number
+export class LagHistory {
+  probationMs = 0
   /** When the member was last behind. */
-  behindMs: number
-  creditMs: number
+  behindMs = Number.NEGATIVE_INFINITY
+  creditMs = MAX_CREDIT_MS
 }
 
-interface LagWatchOptions {
+interface LagWatchOptions extends Pick<PartOptions, 'notReady'> {
   readonly core: Pick<CoreStatus, 'executed' | 'peers' | 'quorums'>
   readonly executor: Pick<Executor, 'isBehind'>
-  readonly history?: LagHistory | undefined
-  readonly isReady: () => boolean
-  /** Called when the member begins to lag. */
-  readonly onLag: (wasReady: boolean) => void
-  /** Broadcasts {@link CATCHING_UP}. */
-  readonly askToYield: () => void
+  readonly history: LagHistory
+  readonly notices: Pick<NoticeExchange, 'broadcast'>
+  readonly outages: { onLag(wasReady: boolean): void }
 }
 
 /**
@@ -62,7 +60,7 @@ export class LagWatch implements TurnPart {
 
   constructor(options: LagWatchOptions) {
     this.#options = options
-    this.history = options.history ?? { probationMs: 0, behindMs: Number.NEGATIVE_INFINITY, creditMs: MAX_CREDIT_MS }
+    this.history = options.history
   }
 
   poll(nowMs: number): void {
@@ -96,7 +94,7 @@ export class LagWatch implements TurnPart {
     history.creditMs -= passedMs
     if (nowMs < this.#askedMs + YIELD_MS / 4) return
     this.#askedMs = nowMs
-    this.#options.askToYield()
+    this.#options.notices.broadcast(CATCHING_UP)
   }
 
   /** The instances that a majority of ready members, without this one, has executed; undefined if there is none. */
@@ -120,7 +118,7 @@ export class LagWatch implements TurnPart {
 
   #beginIfDue(lagMs: number, nowMs: number): void {
     const { history } = this
-    const wasReady = this.#options.isReady()
+    const wasReady = this.#options.notReady() === null
     if (wasReady && lagMs <= LAG_MS) return
     if (nowMs > history.behindMs + RELAPSE_MS) history.probationMs = 0
     if (wasReady) history.probationMs = Math.min(2 * history.probationMs || FIRST_PROBATION_MS, MAX_PROBATION_MS)
@@ -128,7 +126,7 @@ export class LagWatch implements TurnPart {
     this.#keepsPace = history.probationMs === 0
     if (this.#keepsPace) this.#lastMs = Number.POSITIVE_INFINITY
     this.isLagging = true
-    this.#options.onLag(wasReady)
+    this.#options.outages.onLag(wasReady)
   }
 }
 

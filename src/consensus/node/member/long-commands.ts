@@ -1,5 +1,5 @@
 import type { CoreHandle } from '../../../core/protocol/handle.ts'
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../../base/clock.ts'
 
 /** Work may take this many times its metered or its CPU time. Beyond that, the process was paused during the work. */
 const MAX_SLOWDOWN = 10
@@ -123,13 +123,13 @@ export class LongCommands {
   #sample(nowMs: number): void {
     this.#sampledMs = nowMs
     this.quietUntilMs = nowMs + SAMPLE_MS
-    this.#sampledCpuMs = this.#options.clock.cpu()
+    this.#sampledCpuMs = this.#options.clock.cpu?.() ?? 0
   }
 
   /** The longest gap that the CPU time of the current one explains, in ms. */
   get #cpuCreditMs(): number {
     // The sample is a little older than the gap, and the process may have been busy in between.
-    const cpuMs = this.#options.clock.cpu() - this.#sampledCpuMs - (this.awakeMs - this.#sampledMs)
+    const cpuMs = (this.#options.clock.cpu?.() ?? 0) - this.#sampledCpuMs - (this.awakeMs - this.#sampledMs)
     return MAX_SLOWDOWN * Math.min(cpuMs, MAX_CPU_MS)
   }
 

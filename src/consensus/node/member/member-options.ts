@@ -1,22 +1,21 @@
 import type { Engine } from '../../../core/engine/engine.ts'
 import type { InstanceView } from '../../../core/protocol/effects.ts'
-import type { CoreOptions } from '../../../core/protocol/handle.ts'
 import { OPEN_PER_ROW } from '../../../core/protocol/liveness.ts'
 import type { Epochs, Membership } from '../../../core/protocol/membership.ts'
 import type { CheckpointAsk } from '../../../core/protocol/messages.ts'
 import type { MemberRecord } from '../../../core/protocol/records.ts'
 import type { Timing } from '../../../core/protocol/timing.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { SessionLimits } from '../../execution/sweep.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { MemberIdentity, MemberTransport } from '../../transport/transport.ts'
-import type { Clock } from '../base/clock.ts'
 import type { Drain } from '../base/drain.ts'
+import type { Listeners } from '../base/listeners.ts'
 import type { Logger } from '../base/logger.ts'
 import type { MaxAllowances } from '../base/max-allowances.ts'
-import type { BroadcastListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { WorkCredit } from '../base/work-credit.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
@@ -32,26 +31,11 @@ import type { LagHistory } from './lag-watch.ts'
 import type { NoticeExchange } from './notice-exchange.ts'
 import type { Space } from './space.ts'
 
-export interface MemberOptions {
-  /** The identity, with the membership of this member's epoch. */
-  readonly identity: MemberIdentity
-  /** The epoch state, in this member's epoch. The runner reuses it for the next one. */
-  readonly epochs: Epochs
-  /** How the epoch started; null for epoch 0. */
-  readonly epochStart: EpochStart | null
+/** The environment and the settings of a replica, which its runner passes on to each member. */
+export interface NodeOptions {
   /** The nonce of this start: 16 random bytes. */
   readonly startNonce: Uint8Array
   readonly engine: Engine
-  /** Creates another engine, for the epoch with these members. */
-  readonly makeEngine: (members: Membership) => Promise<Engine>
-  readonly machine: MachineGate
-  /**
-   * The sessions, if the state machine already has the initial state of the epoch; neither is then restored. Null if
-   * both are loaded from disk.
-   */
-  readonly sessions: SessionRegistry | null
-  /** The agreed time of the previous epoch, if that had the same members. */
-  readonly time?: AgreedTime | undefined
   /** Set for a replica with a disk that, as far as it knows, belongs to no bootstrapped cluster yet. */
   readonly bootstrapGuard?: BootstrapRules
   /** Null for durability "memory": everything counts as durable at once. */
@@ -66,16 +50,12 @@ export interface MemberOptions {
   readonly checkpointLimits?: CheckpointLimits
   /** The free space of the journal's disk; not watched if absent. */
   readonly space?: Space
-  readonly transport: MemberTransport
   readonly clock: Clock
   /** Uniform in [0, 1), used only for jitter. */
   readonly random: () => number
   readonly logger: Logger
   /** The time after which a pending command fails with outcome `unknown`. */
   readonly requestTimeoutMs: number
-  /** The limits on each command that this member accepts, and the credit beyond them. Both outlive the epoch. */
-  readonly maxAllowances: MaxAllowances
-  readonly workCredit: WorkCredit
   readonly timing?: Timing
   /** See {@link WINDOW}, which is the default. */
   readonly window?: number
@@ -99,31 +79,48 @@ export interface MemberOptions {
   readonly sessionTtlMs?: number
   /** The maximum backlog for down members, in bytes; {@link BACKLOG_LIMIT_BYTES} by default, 0 for no limit. */
   readonly backlogLimitBytes?: number
-  /** The memory limit, which outlives the epoch; by default the highest possible limit. */
-  readonly memoryLimit?: MemoryLimit
-  /** The smallest shares of memory among the members, which outlive the epoch; not limited by default. */
-  readonly shares?: ClusterShares
-  /** The memory budget for clients, which outlives the epoch; by default a new one. */
-  readonly memoryBudget?: MemoryBudget
-  /** See `LagWatch.history`, which outlives the epoch. */
-  readonly lagHistory?: LagHistory | undefined
-  readonly listener: MemberListener
-  /** The observers of this member's instances, if any. */
-  readonly observers?: InstanceObservers
-  /** Shared by the members of all epochs. */
+  /** Called once on a fatal error: storage failed, the peers refused the member, or an invariant was violated. */
+  readonly failed: (error: Error) => void
+}
+
+/** The parts that the members of all epochs share. */
+export interface SharedParts {
+  readonly maxAllowances: MaxAllowances
+  readonly workCredit: WorkCredit
+  readonly memoryLimit: MemoryLimit
+  readonly shares: ClusterShares
+  readonly memoryBudget: MemoryBudget
+  readonly lagHistory: LagHistory
+  readonly observers: InstanceObservers
   readonly notices: NoticeExchange
-  readonly drain?: Pick<Drain, 'hasBegun'>
-  /** See `Requests.onBroadcast`. */
-  readonly onBroadcast?: BroadcastListener
-  /** See `Requests.onOutage`. */
-  readonly onOutage?: () => void
+  readonly drain: Drain
+  readonly listeners: Listeners
+}
+
+export interface MemberOptions extends NodeOptions, SharedParts {
+  /** The identity, with the membership of this member's epoch. */
+  readonly identity: MemberIdentity
+  /** The epoch state, in this member's epoch. The runner reuses it for the next one. */
+  readonly epochs: Epochs
+  /** How the epoch started; null for epoch 0. */
+  readonly epochStart: EpochStart | null
+  /** Creates another engine, for the epoch with these members. */
+  readonly makeEngine: (members: Membership) => Promise<Engine>
+  readonly machine: MachineGate
+  /**
+   * The sessions, if the state machine already has the initial state of the epoch; neither is then restored. Null if
+   * both are loaded from disk.
+   */
+  readonly sessions: SessionRegistry | null
+  /** The agreed time of the previous epoch, if that had the same members. */
+  readonly time?: AgreedTime | undefined
+  readonly transport: MemberTransport
+  readonly listener: MemberListener
   /**
    * Called when a membership change has closed the epoch and the closing checkpoint is complete, so that the next epoch
    * may start. The member no longer participates; see {@link Member.handOver}.
    */
   readonly ended: (next: EpochStart) => void
-  /** Called once on a fatal error: storage failed, the peers refused the member, or an invariant was violated. */
-  readonly failed: (error: Error) => void
 }
 
 /**

@@ -1,138 +1,277 @@
+import { createHmac } from 'node:crypto'
 import { equalBytes } from '../../../core/base/bytes.ts'
 import { asError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { EVERYTHING } from '../../../core/engine/footprint.ts'
 import { versionsOf } from '../../../core/protocol/cluster-version.ts'
-import { OUTVOTED } from '../../../core/protocol/divergence.ts'
-import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
+import { DIVERGENCE_CAUSES, OUTVOTED } from '../../../core/protocol/divergence.ts'
+import type { InstanceView } from '../../../core/protocol/effects.ts'
+import { CoreHandle } from '../../../core/protocol/handle.ts'
+import { type MemberInfo, rowOf } from '../../../core/protocol/membership.ts'
 import {
   type AnyMessage,
   isCoreMessage,
   isInstanceMessage,
   isLogMessage,
   isNoticeMessage,
+  LARGE_BATCH_BYTES,
   MessageType,
+  Refuses,
 } from '../../../core/protocol/messages.ts'
-import type { MemberRecord } from '../../../core/protocol/records.ts'
+import { DEFAULT_TIMING } from '../../../core/protocol/timing.ts'
+import { pause } from '../../base/clock.ts'
+import type { LongCommandListener } from '../../execution/batch-execution.ts'
+import { Executor } from '../../execution/executor.ts'
 import { RELEASED } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
-import { BackupEncoder, type BackupInfo, backupSize } from '../../storage/backup-file.ts'
-import type { CheckpointReader } from '../../storage/checkpoints.ts'
-import { type Backup, PAUSED } from '../base/requests.ts'
-import type { TurnPart } from '../base/turn-part.ts'
-import type { Checkpointer } from '../checkpoints/checkpointer.ts'
+import { commandText } from '../../trace/batch-text.ts'
+import { type Logger, warn } from '../base/logger.ts'
+import { DISK_FULL, type NotReady } from '../base/not-ready.ts'
+import { BACKLOG_LIMIT_BYTES, type Backup, SESSION_TTL_MS } from '../base/requests.ts'
+import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import { backupOf } from '../checkpoints/backup.ts'
+import { CatchUp } from '../checkpoints/catch-up.ts'
+import { Checkpointer } from '../checkpoints/checkpointer.ts'
 import { PoisonDetector } from '../checkpoints/poison.ts'
-import { replayJournal } from '../checkpoints/restore.ts'
-import { STATE_SECTIONS } from '../checkpoints/write-checkpoint.ts'
+import { batchReader, replayJournal } from '../checkpoints/restore.ts'
+import { turnBudget } from '../checkpoints/slices.ts'
+import { CHECKPOINT_LIMITS } from '../checkpoints/write-checkpoint.ts'
 import type { ServingParts } from '../clients/client-requests.ts'
-import { WATCHED } from '../clients/watches/watches.ts'
-import { type Backlog, backlogBytes } from './backlog.ts'
-import { CutOff } from './cut-off.ts'
-import { EpochEnd, type InFlight, superseded } from './epoch-end.ts'
+import { Freshness, Readiness } from '../clients/reads/readiness.ts'
+import { Reads } from '../clients/reads/reads.ts'
+import { StaleReads } from '../clients/reads/stale-reads.ts'
+import { AgreedTime } from '../clients/time/agreed-time.ts'
+import { Expiries } from '../clients/time/expiries.ts'
+import { Sweeper } from '../clients/time/sweeper.ts'
+import { TimeHold } from '../clients/time/time-hold.ts'
+import { WATCHED, Watches } from '../clients/watches/watches.ts'
+import { Steering } from '../clients/writes/conflicts/steering.ts'
+import { Reservations } from '../clients/writes/groups/memory-limit.ts'
+import { Throttle, WriteLimits } from '../clients/writes/groups/write-limits.ts'
+import { Proposals } from '../clients/writes/proposals.ts'
+import { Handshakes } from '../identity/handshakes.ts'
+import { Incarnations } from '../identity/incarnations.ts'
+import { type Backlog, BacklogMemory, backlogBytes, isFar } from './backlog.ts'
+import { EpochEnd, type InFlight } from './epoch-end.ts'
 import { IdleWork } from './idle-work.ts'
-import { CATCHING_UP, YIELD_MS } from './lag-watch.ts'
-import { WAS_BUSY } from './long-commands.ts'
-import type { MemberOptions } from './member-options.ts'
-import { MemberParts } from './member-parts.ts'
-import { type MemberMetrics, metricsOf } from './metrics.ts'
+import { CATCHING_UP, LagWatch, YIELD_MS } from './lag-watch.ts'
+import { LongCommands, WAS_BUSY } from './long-commands.ts'
+import { BEHIND_BYTES, type MemberOptions, WINDOW } from './member-options.ts'
+import { CHANGING, MemberState } from './member-state.ts'
+import { Outages } from './outages.ts'
+import { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
+import { Recorder } from './recorder.ts'
+import { SpaceWatch } from './space.ts'
+import { Transfers } from './transfers.ts'
 import { Turns } from './turns.ts'
 
-/** Provides copies of a member's state: backups, and checkpoints for learners. */
-export class StateCopies {
-  readonly #member: MemberParts
-
-  constructor(member: MemberParts) {
-    this.#member = member
-  }
-
-  /** A checkpoint as of a point after this call; see {@link Checkpointer.take}. */
-  checkpoint(): Promise<CheckpointReader> {
-    return this.#checkpointer.take()
-  }
-
-  /** See {@link Checkpointer.neededByPeer}. Any checkpoint of this epoch is sufficient. */
-  neededByPeer(): number {
-    return this.#member.checkpointer?.neededByPeer(true) ?? 0
-  }
-
-  /** See `Requests.backup`. `takenAt`: now, in ISO 8601. */
-  async backup(takenAt: string): Promise<Backup> {
-    const checkpointer = this.#checkpointer
-    const { options, handshakes } = this.#member
-    const { cluster, members } = options.identity
-    const { replicas } = members.quorums
-    const about = { ...versionsOf(members.clusterVersion), cluster, clusterId: handshakes.clusterId, replicas, takenAt }
-    return backupOf(await checkpointer.takeForBackup(), about)
-  }
-
-  get #checkpointer(): Checkpointer {
-    const { checkpointer } = this.#member
-    if (checkpointer !== null) return checkpointer
-    throw new EpaxosError(ErrorCode.notFound, 'durability "memory" keeps no checkpoints, so there are no backups')
-  }
-}
-
-/** @param reader a checkpoint that is a consistent point in time of the cluster: {@link Checkpointer.takeForBackup} */
-function backupOf(reader: CheckpointReader, about: BackupInfo): Backup {
-  const { header } = reader
-  // The other sections are specific to one replica of the old cluster.
-  const sections = reader.sections.filter(({ name }) => STATE_SECTIONS.includes(name))
-  function* pieces(): Iterable<Uint8Array> {
-    const encoder = new BackupEncoder()
-    yield encoder.begin(about)
-    for (const { name } of sections) for (const chunk of reader.chunks(name)) yield encoder.chunk(name, chunk)
-    yield encoder.end(header)
-  }
-  return { bytes: backupSize(about, { header, sections }), pieces: pieces(), close: () => reader.close() }
-}
-
-const CHANGING = 'a membership change is in progress'
+const PAUSED: NotReady = { kind: 'paused', text: 'the process was paused or busy' }
 
 /** How often `close` checks for requests in flight. */
 const CLOSE_POLL_MS = 5
 
 /**
  * A member of a cluster in one epoch: the only place where timers, sockets and disks meet the core. They are injected,
- * real ones by `Replica` and simulated ones by the simulator. {@link Turns} calls the parts in order.
+ * real ones by `Replica` and simulated ones by the simulator. The member creates its parts and passes input to them;
+ * {@link Turns} calls them in order. A part that is given `this` declares which of its siblings it uses.
  */
-export class Member extends MemberParts implements ServingParts {
-  readonly copies = new StateCopies(this)
-  readonly #epochEnd = new EpochEnd(this)
+export class Member implements ServingParts, LongCommandListener {
+  readonly state = new MemberState()
+  readonly outages: Outages = new Outages(this)
+  readonly epochEnd: EpochEnd = new EpochEnd(this)
+  readonly longCommands: LongCommands
+  readonly options: MemberOptions
+  readonly recorder: Recorder
+  readonly core: CoreHandle
+  readonly executor: Executor
+  /** Counts the input that was dropped before it reached the core. */
+  readonly drops: DropCounter
+  readonly journal: JournalWriter
+  readonly frames: PeerFrames
+  readonly transfers: Transfers
+  readonly incarnations: Incarnations
+  readonly handshakes: Handshakes
+  readonly limits: WriteLimits
+  readonly steering: Steering
+  readonly proposals: Proposals
+  readonly reads: Reads
+  readonly staleReads: StaleReads
+  readonly watches: Watches
+  readonly freshness: Freshness
+  readonly time: AgreedTime
+  readonly timeHold: TimeHold
+  readonly lag: LagWatch
+  readonly readiness: Readiness
+  /** Null if no checkpoints are kept. */
+  readonly checkpointer: Checkpointer | null
+  readonly catchUp: CatchUp | null
+  readonly expiries: Expiries
+  readonly backlogMemory: BacklogMemory
+  readonly grants: Reservations
+  /** Null if disk space is not monitored. */
+  readonly space: SpaceWatch | null
+  /** How long the replay of the journal took. */
+  replayMs = 0
+  /**
+   * Set from the start until the member has caught up. The replay alone is not enough: a poison command may end the
+   * process before its commit is in the journal, and then executes only when the commit arrives again.
+   */
+  #poison: PoisonDetector | null = null
   readonly #turns: Turns
   /** The parts, in call order. */
   readonly #parts: readonly TurnPart[]
-  #hasEnded = false
   #closing: Promise<void> | null = null
   #failure: Error | null = null
-  #replayMs = 0
+  #chains = 0
 
   constructor(options: MemberOptions) {
-    super(options)
-    const { proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
-    const { handshakes, sweeper, expiries, frames, throttle, memoryLimit, space, checkpointer, catchUp } = this
-    const isEnding = () => this.isFrozen || !options.epochs.isOpen
-    const cutOff = new CutOff({ core: this.core, proposals, isEnding, onOutage: () => this.beginOutage() })
-    const requests = [cutOff, this.lag, proposals, reads, watches, staleReads, timeHold, freshness, readiness]
-    const idleWork = new IdleWork(options.machine)
+    this.options = options
+    const { identity, epochStart, engine, machine, journal, transport, clock, random, logger } = options
+    const { memoryLimit, memoryBudget, maxAllowances, shares, notices } = options
+    const { id, members } = identity
+    const [row, size] = [rowOf(members, id), members.members.length]
+    machine.versioning?.useVersion(members.clusterVersion)
+    this.time = options.time ?? new AgreedTime({ clock, logger, members: size })
+    memoryLimit.keepOnly(members)
+    shares.keepOnly(members)
+    const linkBytes = () => shares.linkBytes(size)
+    this.recorder = new Recorder(this)
+    this.core = this.#createCore(row)
+    this.steering = new Steering({
+      row,
+      peers: this.core.peers,
+      engine,
+      executed: this.core.executed,
+      isExecutionBehind: () => this.executor.isBehind,
+      isEnabled: options.forwarding ?? true,
+      acceptsWrites: () => this.core.refuses(row) === Refuses.nothing && !this.core.isDiskHung,
+    })
+    this.grants = new Reservations(memoryLimit, size)
+    this.executor = this.#createExecutor(row)
+    const parts: PartOptions = {
+      core: this.core,
+      executor: this.executor,
+      machine,
+      identity,
+      clock,
+      logger,
+      requestTimeoutMs: options.requestTimeoutMs,
+      maxAllowances,
+      memoryBudget,
+      time: () => this.time.now(),
+      notReady: () => this.notReady,
+      arm: () => this.arm(),
+      failed: (error) => this.fail(error),
+      hasSpace: (bytes) => this.hasSpace(bytes),
+    }
+    this.drops = new DropCounter(logger)
+    const behindBytes = options.behindBytes ?? BEHIND_BYTES
+    const transfers = new Transfers({
+      transport,
+      members,
+      core: this.core,
+      largeBytes: options.largeBytes ?? LARGE_BATCH_BYTES,
+      sendOnMain: (to, message) => {
+        this.frames.add([{ to, message }])
+        this.arm()
+      },
+    })
+    this.transfers = transfers
+    this.frames = new PeerFrames({ transport, transfers, members, behindBytes, linkBytes, drops: this.drops })
+    this.journal = new JournalWriter({ ...parts, members, journal })
+    this.incarnations = new Incarnations({
+      id,
+      members,
+      incarnation: identity.incarnation,
+      origin: identity.origin,
+      nonce: options.startNonce,
+      clusterId: epochStart?.clusterId ?? null,
+      write: (records) => this.journal.write(records),
+      heard: (peer) => this.core.peers.of(rowOf(members, peer)).journal,
+      superseded: (peer) => transport.drop(peer),
+      bootstrapped: () => this.core.markBootstrapped(),
+    })
+    const mayWait = options.bootstrapGuard !== undefined
+    this.handshakes = new Handshakes({ ...parts, members, incarnations: this.incarnations, mayWait })
+    this.limits = new WriteLimits(this.executor.sessions, members.isReadOnly)
+    this.proposals = this.#createProposals(parts, row, linkBytes)
+    this.executor.respondThrough(this.proposals.proposer.forwarder)
+    this.reads = new Reads(parts)
+    this.staleReads = new StaleReads({ ...parts, budget: turnBudget(options, this) })
+    this.watches = new Watches({
+      ...parts,
+      random,
+      epoch: members.epoch,
+      clusterId: () => this.incarnations.handshakeState.clusterId ?? '',
+      broadcast: () => options.notices.broadcast(WATCHED),
+    })
+    this.timeHold = new TimeHold({ ...parts, time: this.time })
+    this.freshness = new Freshness(this.core)
+    this.lag = new LagWatch({ ...parts, history: options.lagHistory, outages: this.outages, notices })
+    this.readiness = new Readiness({
+      ...parts,
+      lag: this.lag,
+      proposals: this.proposals,
+      drawHashKey: () => createHmac('sha256', options.startNonce).update('hash key').digest(),
+      suspended: () => this.state.isSuspended || this.executor.paused || this.core.isOutvoted,
+      caughtUp: () => {
+        this.#poison?.clear()
+        this.#poison = null
+      },
+    })
+    const sweeper = new Sweeper({
+      ...parts,
+      sessions: this.executor.sessions,
+      limits: this.limits,
+      proposals: this.proposals,
+      shares,
+      ttlMs: options.sessionTtlMs ?? SESSION_TTL_MS,
+    })
+    this.checkpointer = this.#createCheckpointer(parts)
+    this.catchUp = this.#createCatchUp(parts)
+    this.expiries = new Expiries({ ...parts, time: this.time, members: size, proposals: this.proposals })
+    this.backlogMemory = new BacklogMemory({
+      core: this.core,
+      engine,
+      shares,
+      isLimited: options.backlogLimitBytes !== 0,
+      queueTimeoutMs: options.requestTimeoutMs / 2,
+      checkpointer: this.checkpointer,
+      limits: this.limits,
+    })
+    const throttle = new Throttle({
+      // Without a disk there are no epoch rollovers.
+      limitBytes: this.checkpointer === null ? 0 : (options.backlogLimitBytes ?? BACKLOG_LIMIT_BYTES),
+      // Writes are throttled only during a state transfer. Otherwise the epoch rolls over, or the failure is logged.
+      backlogBytes: () =>
+        options.listener.isPostponed() && this.core.lags.some(isFar)
+          ? backlogBytes(this.core, engine, this.checkpointer)
+          : 0,
+      accept: (maxBytes) => {
+        this.limits.maxWriteBytes.backlog = maxBytes
+      },
+    })
+    this.space = this.#createSpaceWatch(parts)
+    this.longCommands = new LongCommands({
+      clock,
+      quorumPeers: this.core.quorums.slow - 1,
+      core: this.core,
+      discount: (ms) => {
+        this.core.discount(ms, clock.now())
+        for (const part of this.#parts) part.discount?.(ms)
+      },
+      arm: () => this.arm(),
+    })
+    const { outages, lag, proposals, reads, watches, staleReads, timeHold, freshness, readiness } = this
+    const { steering, handshakes, expiries, backlogMemory, space, checkpointer, catchUp } = this
+    const requests = [outages, lag, proposals, reads, watches, staleReads, timeHold, freshness, readiness]
+    const upkeep = [steering, handshakes, sweeper, expiries, notices, throttle, backlogMemory, memoryLimit, space]
     // The checkpointer must run after the other work of a turn.
-    const others = [
-      this.steering,
-      handshakes,
-      sweeper,
-      expiries,
-      options.notices,
-      throttle,
-      this.backlogMemory,
-      memoryLimit,
-      space,
-      idleWork,
-      checkpointer,
-      catchUp,
-    ]
-    this.#parts = [...requests, ...others].filter((part) => part !== null)
-    this.#turns = new Turns(this, this.#epochEnd, this.#parts)
-    const { incarnations } = this
-    options.notices.attach({
-      id: options.identity.id,
-      members: options.identity.members,
+    this.#parts = [...requests, ...upkeep, new IdleWork(machine), checkpointer, catchUp].filter((part) => part !== null)
+    this.#turns = new Turns(this, this.#parts)
+    const { incarnations, frames } = this
+    notices.attach({
+      id,
+      members,
       frames,
       // A peer takes any frame as proof that its sender has completed the bootstrap (`Incarnations.onFrame`).
       start: () => (incarnations.bootstrapped ? incarnations.handshakeState.start.number : null),
@@ -141,12 +280,206 @@ export class Member extends MemberParts implements ServingParts {
     })
   }
 
+  #createCore(row: number): CoreHandle {
+    const { options } = this
+    const { engine, machine, journal, clock, random, logger, memoryLimit, shares } = options
+    const { members } = options.identity
+    return new CoreHandle({
+      progress: this.recorder.step,
+      wallClocks: { now: () => clock.wall(), onPeerClocks: (...heard) => this.time.heard(...heard) },
+      memoryLimits: {
+        own: () => memoryLimit.ownBytes,
+        onPeerLimit: (row, bytes) => memoryLimit.heard((members.members[row] as MemberInfo).id, bytes),
+      },
+      shares: {
+        own: shares.own,
+        onPeerShares: (row, heard) => shares.heard((members.members[row] as MemberInfo).id, heard),
+      },
+      openBatchBytes: () => Math.max(shares.batchBytes - options.notices.bytes, shares.batchBytes / 2),
+      id: row,
+      members,
+      engine,
+      random,
+      timing: options.timing ?? DEFAULT_TIMING,
+      start: integerOf(options.startNonce),
+      readBatch: journal === null ? null : batchReader(journal, members),
+      stateHash: () => (machine.isReleased ? 0 : this.executor.quickHash()),
+      refuses: () => {
+        if (this.notReady !== null) return Refuses.everything
+        const { onlyReads, isJournalFull } = this.limits
+        return onlyReads || isJournalFull || options.drain.hasBegun ? Refuses.writes : Refuses.nothing
+      },
+      // Without `stateHash` this only warns: equal states can have different snapshots if their order differs.
+      differs: machine.checksums === undefined ? warnOnce(logger) : undefined,
+      onOutvoted: () => this.#onOutvoted(),
+      transfers: (to) => this.transfers.announce(to),
+      slotsAhead: options.slotsAhead,
+      wideAreaMs: options.wideAreaMs,
+      isThrifty: options.isThrifty,
+      expectsConflicts: () => this.steering.contention.size > 0,
+      fullForwardingMs: () => this.steering.fullForwardingMs(this.core.nowMs),
+      forwardingCost: (lateMs) => {
+        const { writeMs, isDiskHung, nowMs } = this.core
+        return this.steering.announceCost({ writeMs, lateMs, isDiskHung }, nowMs)
+      },
+    })
+  }
+
+  #createExecutor(row: number): Executor {
+    const { options } = this
+    const { engine, machine, sessions, clock, logger, maxAllowances, memoryBudget } = options
+    return new Executor({
+      engine,
+      machine,
+      executed: this.core.executed,
+      ownRow: row,
+      exceeded: maxAllowances.exceeded,
+      replyRoom: memoryBudget,
+      ...(options.sessionLimits === undefined ? {} : { sessionLimits: options.sessionLimits }),
+      ...(sessions === null ? {} : { sessions }),
+      batchOf: (row, slot) => {
+        const batch = this.core.batchToExecute(row, slot)
+        if (batch !== null) {
+          options.listener.feed?.executes(this.core.instance(row, slot) as InstanceView, batch.commands)
+          this.expiries.executes(row, batch.commands)
+        }
+        return batch
+      },
+      isAwaited: (slot) => this.proposals.proposer.isRunning(slot),
+      hasWaiter: (slot, group) => this.proposals.proposer.hasWaiter(slot, group),
+      isChecked: (slot, batch) => this.proposals.proposer.isOwn(slot, batch),
+      onExecuted: (row, slot, results, change) => {
+        const instance = this.core.peers.floorMs > 0 ? this.core.instance(row, slot) : undefined
+        this.core.markExecuted(row, slot, change)
+        this.watches.executed(row, slot)
+        if (results !== null) this.proposals.proposer.executed(slot, results, clock.now(), this.executor.reports)
+        if (instance !== undefined) this.steering.executed(instance, this.executor.counts.commands, clock.now())
+      },
+      reconfigure: (membership) => this.epochEnd.executed(membership),
+      onOverrun: (overrun, command) => {
+        // A replay delays no client, and repeats writes that may be days old.
+        if (this.state.isRunning)
+          options.workCredit.record(overrun, () => commandText(machine, command, 0, command.length))
+      },
+      onSnapshotError: ({ message }) => {
+        warn(logger, `snapshot() of the state machine failed; states are no longer compared: ${message}`)
+      },
+    })
+  }
+
+  #createProposals(parts: PartOptions, row: number, linkBytes: () => number): Proposals {
+    const { options } = this
+    const { members } = options.identity
+    return new Proposals({
+      ...parts,
+      window: options.window ?? WINDOW,
+      // The links to a quorum are never full then, so the batches that a commit needs are not dropped.
+      flightBytes: () => (this.backlogMemory.isPaused ? 0 : linkBytes()),
+      forwarding: {
+        steering: this.steering,
+        send: (to, batch) => {
+          this.frames.add([{ to, message: { type: MessageType.forward, epoch: members.epoch, batch } }])
+        },
+        newChain: () => this.newChain(),
+        ticks: () => this.executor.sessions.ticks,
+      },
+      limits: this.limits,
+      sessions: this.executor.sessions,
+      grants: this.grants,
+      workCredit: options.workCredit,
+      before: (group, isRepeated) => this.expiries.before(group, isRepeated),
+      nameParts: (count) => {
+        const { slot } = this.core
+        const context = `${this.incarnations.handshakeState.clusterId} ${row} ${members.epoch} ${slot} ${count}`
+        const tail = createHmac('sha256', options.startNonce).update(context).digest().subarray(0, 8)
+        return { row, slot, count, epoch: members.epoch, tail }
+      },
+    })
+  }
+
+  #createCheckpointer(parts: PartOptions): Checkpointer | null {
+    const { options } = this
+    const { checkpoints, journal, epochStart, sessions, random, shares } = options
+    if (checkpoints === undefined || journal === null) return null
+    return new Checkpointer({
+      ...parts,
+      machine: options.machine,
+      incarnations: this.incarnations,
+      epochStart,
+      makeEngine: options.makeEngine,
+      journal,
+      journalWriter: this.journal,
+      store: checkpoints,
+      hasState: sessions !== null,
+      openInitialState: options.openInitialState,
+      barrier: (ended) =>
+        this.proposals.submitEmpty(EVERYTHING, (response) =>
+          ended(response.outcome === 'done' ? null : response.message),
+        ),
+      neededByLearner: () => options.listener.feed?.oldestValue ?? Number.POSITIVE_INFINITY,
+      random,
+      limits: options.checkpointLimits ?? CHECKPOINT_LIMITS,
+      shares,
+      writeLimits: this.limits,
+    })
+  }
+
+  #createCatchUp(parts: PartOptions): CatchUp | null {
+    const { options } = this
+    const { checkpoints } = options
+    if (checkpoints === undefined || this.checkpointer === null) return null
+    return new CatchUp({
+      ...parts,
+      machine: options.machine,
+      store: checkpoints,
+      checkpointer: this.checkpointer,
+      listener: options.listener,
+      frames: this.frames,
+      readiness: this.readiness,
+      watches: this.watches,
+      readers: [this.reads, this.staleReads, this.watches],
+      proposer: this.proposals.proposer,
+    })
+  }
+
+  #createSpaceWatch(parts: PartOptions): SpaceWatch | null {
+    const { space } = this.options
+    if (space === undefined) return null
+    return new SpaceWatch({
+      ...parts,
+      space,
+      journal: this.journal,
+      changed: (nearlyFull, full) => {
+        this.limits.onlyReads = nearlyFull
+        if (full) this.checkpointer?.stop()
+        this.state.isSuspended = full
+        if (!full) this.arm()
+      },
+    })
+  }
+
+  /** Returns the id of a chain that no replica has used before. */
+  newChain(): number {
+    const { startNonce, identity } = this.options
+    const context = `chain ${identity.id} ${identity.members.epoch} ${this.#chains++}`
+    return integerOf(createHmac('sha256', startNonce).update(context).digest())
+  }
+
+  /** Whether this many bytes fit on the disk, in addition to the reserve. */
+  hasSpace(bytes: number): boolean {
+    return this.space?.has(bytes) ?? true
+  }
+
+  /** Schedules a turn. */
   arm(): void {
     this.#turns.arm()
   }
 
   afterLongCommand(work: number, startMs: number): void {
-    this.#turns.afterLongCommand(work, startMs)
+    // During journal replay, nothing has a timeout yet.
+    if (!this.state.isRunning) return
+    this.longCommands.ended(work, startMs)
+    this.options.notices.broadcast(WAS_BUSY)
   }
 
   get epoch(): number {
@@ -158,37 +491,31 @@ export class Member extends MemberParts implements ServingParts {
     return this.executor.sessions
   }
 
-  get notReady(): string | null {
-    if (this.#notRunning !== null) return this.#notRunning
-    if (this.core.isOutvoted) return OUTVOTED
-    if (this.suspended) return 'the disk is full'
-    if (this.#turns.pauses.isOutage(this.options.clock.now())) return PAUSED
+  /** Null if the member is ready to serve clients; otherwise the first reason that applies. */
+  get notReady(): NotReady | null {
+    const { state, handshakes, readiness, executor, catchUp } = this
+    if (state.notReady !== null) return state.notReady
+    if (this.core.isOutvoted) return { kind: 'outvoted', text: OUTVOTED }
+    if (state.isSuspended) return DISK_FULL
+    if (this.outages.isLongGap(this.options.clock.now())) return PAUSED
     if (!this.options.epochs.isOpen) return CHANGING
-    const { handshakes, readiness, executor, catchUp } = this
     const reason = this.incarnations.bootstrapped
       ? ((executor.paused ? catchUp?.reason : null) ?? readiness.reason)
       : handshakes.notBootstrapped
     if (reason === null) return null
     const { refusals } = handshakes
-    return refusals === '' ? reason : `${reason}; ${refusals}`
+    return refusals === '' ? reason : { kind: reason.kind, text: `${reason.text}; ${refusals}` }
   }
 
   /**
    * Null if the state may be read; otherwise the reason. The state is hidden during replay, because it may be
    * arbitrarily older than what clients read here before the restart.
    */
-  get notReadable(): string | null {
-    if (this.#notRunning !== null) return this.#notRunning
-    if (this.options.machine.isReleased) return RELEASED
+  get notReadable(): NotReady | null {
+    if (this.state.notReady !== null) return this.state.notReady
+    if (this.options.machine.isReleased) return { kind: 'needs checkpoint', text: RELEASED }
     if (this.core.sums.areVoid) return this.notReady
-    return this.clusterId === null ? 'the cluster is not bootstrapped yet' : null
-  }
-
-  get #notRunning(): string | null {
-    if (this.#failure !== null) return 'the replica has failed'
-    if (this.#closing !== null) return 'the replica is shutting down'
-    if (this.#hasEnded) return CHANGING
-    return this.isRunning ? null : 'the journal is being replayed'
+    return this.clusterId === null ? { kind: 'bootstrapping', text: 'the cluster is not bootstrapped yet' } : null
   }
 
   /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
@@ -197,18 +524,13 @@ export class Member extends MemberParts implements ServingParts {
     return incarnations.bootstrapped ? incarnations.clusterId : null
   }
 
-  get metrics(): MemberMetrics {
-    const own = { ready: Number(this.notReady === null), replayMs: this.#replayMs }
-    return metricsOf(this, own)
-  }
-
   /** Restores the state. Afterwards the member may connect to its peers. */
   async start(): Promise<void> {
     try {
       const { space, incarnations, executor, epoch } = this
       const { directory, machine, logger } = this.options
-      if (directory !== undefined) this.poison = new PoisonDetector({ directory, epoch, executor, machine, logger })
-      this.poison?.report()
+      if (directory !== undefined) this.#poison = new PoisonDetector({ directory, epoch, executor, machine, logger })
+      this.#poison?.report()
       if (space !== null) await space.start()
       await this.#replay()
       this.#run()
@@ -219,13 +541,10 @@ export class Member extends MemberParts implements ServingParts {
     }
   }
 
-  onTurn(listener: () => void): () => void {
-    return this.#turns.onTurn(listener)
-  }
-
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
   close(): Promise<void> {
     this.#closing ??= this.#close()
+    this.state.on('close')
     return this.#closing
   }
 
@@ -234,89 +553,68 @@ export class Member extends MemberParts implements ServingParts {
     const end = clock.now() + requestTimeoutMs
     const { proposals, reads } = this
     while (proposals.waiting + reads.waiting > 0 && clock.now() < end && this.#failure === null) {
-      await new Promise<void>((resolve) => clock.after(CLOSE_POLL_MS, resolve))
+      await pause(clock, CLOSE_POLL_MS)
     }
     // A final turn writes all pending records.
     this.core.recordSums()
     this.core.flushLazyRecords()
     this.#turns.turn()
-    if (this.isRunning && !this.suspended && !this.isFrozen) this.options.notices.end()
+    if (this.state.isRunning && !this.state.isSuspended && !this.state.isFrozen) this.options.notices.end()
     this.#halt()
   }
 
   #halt(failure: unknown = this.#failure): void {
-    this.isRunning = false
-    this.#hasEnded = true
+    this.state.on('halt')
     const { space, checkpointer, catchUp } = this
     space?.stop()
-    this.poison?.stop(failure)
-    this.poison = null
+    this.#poison?.stop(failure)
+    this.#poison = null
     this.#turns.pace.stop()
     const why = this.#failure === null ? 'the replica was closed' : 'the replica failed'
     for (const part of this.#parts) part.abandon?.(ErrorCode.closed, `${why} before it could respond`)
     this.journal.close()
     this.#turns.turned()
-    this.#epochEnd.stop()
+    this.epochEnd.stop()
     catchUp?.stop()
     checkpointer?.stop()
   }
 
   /**
-   * Ends the member after `MemberOptions.ended` or {@link giveWay}, without closing anything that the next epoch
+   * Ends the member after `MemberOptions.ended` or `EpochEnd.giveWay`, without closing anything that the next epoch
    * reuses. Returns the pending requests that have certainly not executed.
    */
   handOver(): InFlight {
-    const carried = this.#epochEnd.handOver()
+    const carried = this.epochEnd.handOver()
     this.#halt()
     return carried
   }
 
   /** Resubmits the pending requests of the previous epoch. */
   takeOver(carried: InFlight): void {
-    this.#epochEnd.takeOver(carried)
+    this.epochEnd.takeOver(carried)
     this.#turns.arm()
   }
 
-  reconfigure(next: Membership): Promise<void> {
-    // The next epoch has not started here yet, so the proposal would never get a response.
-    if (this.#hasEnded) return Promise.reject(superseded())
-    return this.#epochEnd.propose(next)
-  }
-
-  makeWay(): boolean {
-    return this.#epochEnd.makeWay()
-  }
-
-  giveWay(members: Membership): Promise<MemberRecord[]> {
-    return this.#epochEnd.giveWay(members)
-  }
-
-  stay(): void {
-    this.#epochEnd.stay()
-  }
-
-  closesEpoch(membership: Uint8Array): boolean {
-    return this.#epochEnd.executed(membership)
-  }
-
-  onOutvoted(): void {
+  /** Ends everything that relies on the state, because it may be wrong. */
+  #onOutvoted(): void {
     this.readiness.restart()
     this.checkpointer?.stop(ErrorCode.notReady)
     for (const part of this.#parts) part.abandon?.(ErrorCode.contradiction, OUTVOTED)
     this.arm()
   }
 
+  /** Sets `MemberState.isFrozen`. Before freezing, all pending records are passed to the journal. */
   freeze(frozen: boolean): void {
     if (frozen) {
       // Everything executed must reach the journal, even if the disk is full: the reserve has space for it.
-      const suspended = this.suspended
-      this.suspended = false
+      const suspended = this.state.isSuspended
+      this.state.isSuspended = false
       this.core.recordSums()
       this.core.flushLazyRecords()
       this.#turns.turn()
-      this.suspended = suspended
+      this.state.isSuspended = suspended
     }
-    this.isFrozen = frozen
+    this.state.isFrozen = frozen
     if (!frozen) this.#turns.arm()
   }
 
@@ -327,7 +625,7 @@ export class Member extends MemberParts implements ServingParts {
     if (this.#failure !== null) return
     // The state machine may throw any value.
     const error = asError(thrown)
-    this.isRunning = false
+    this.state.on('fail')
     this.#failure = error
     this.options.logger.error(
       { code: (error as EpaxosError).code ?? 'internal', error: error.message, stack: error.stack },
@@ -348,8 +646,8 @@ export class Member extends MemberParts implements ServingParts {
       const bytes = await replayJournal(journal, after, identity.members, parts)
       checkpointer?.replayed(bytes)
     }
-    this.#replayMs = Math.round(clock.now() - before)
-    logger.info({ replayMs: this.#replayMs, journalBytes: journal?.bytes ?? 0 }, 'journal replayed')
+    this.replayMs = Math.round(clock.now() - before)
+    logger.info({ replayMs: this.replayMs, journalBytes: journal?.bytes ?? 0 }, 'journal replayed')
     incarnations.restored()
   }
 
@@ -358,7 +656,7 @@ export class Member extends MemberParts implements ServingParts {
     journal?.onDurable(
       (upTo) => {
         const nowMs = clock.now()
-        this.#turns.pauses.notice(nowMs)
+        this.outages.noticeGap(nowMs)
         this.core.advance(nowMs)
         this.core.durable(upTo)
         this.#turns.react(nowMs)
@@ -366,31 +664,32 @@ export class Member extends MemberParts implements ServingParts {
       (error) => this.fail(error),
     )
     this.#turns.start()
-    this.isRunning = true
+    this.state.on('run')
     this.readiness.begin()
     this.#turns.pace.start()
     this.#turns.arm()
   }
 
-  /** The incarnation of a member, if it is durably recorded here; otherwise null. */
-  incarnationOf(id: number): Uint8Array | null {
-    return this.incarnations.incarnationOf(id)
+  /** See `Requests.backup`. `takenAt`: now, in ISO 8601. */
+  async backup(takenAt: string): Promise<Backup> {
+    const { checkpointer, options, handshakes } = this
+    if (checkpointer === null)
+      throw new EpaxosError(ErrorCode.notFound, 'durability "memory" keeps no checkpoints, so there are no backups')
+    const { cluster, members } = options.identity
+    const { replicas } = members.quorums
+    const about = { ...versionsOf(members.clusterVersion), cluster, clusterId: handshakes.clusterId, replicas, takenAt }
+    return backupOf(await checkpointer.takeForBackup(), about)
   }
 
   /** The backlog for members that have not executed everything; null while this member is suspended. */
   get backlog(): Backlog | null {
-    if (this.suspended) return null
+    if (this.state.isSuspended) return null
     const { engine, identity } = this.options
     const idOf = (row: number) => (identity.members.members[row] as { readonly id: number }).id
     const lags = this.core.lags.map(({ peer, isUp, instances }) => ({ id: idOf(peer), isUp, instances }))
     const fillsJournal = this.options.backlogLimitBytes !== 0 && this.checkpointer?.needsRollover === true
     const needsRollover = this.backlogMemory.needsRollover || fillsJournal
     return { bytes: backlogBytes(this.core, engine, this.checkpointer), needsRollover, lags }
-  }
-
-  /** Whether the initial state of the epoch is being written to disk. Peers cannot fetch it until then. */
-  get isWritingState(): boolean {
-    return this.checkpointer?.isWritingState ?? false
   }
 
   /** Called when a peer of this epoch has connected. */
@@ -425,10 +724,10 @@ export class Member extends MemberParts implements ServingParts {
   receive(from: number, bytes: Uint8Array): boolean {
     const { frames, incarnations } = this
     incarnations.onFrame(from)
-    if (!this.isRunning || this.suspended || this.isFrozen) return true
+    if (!this.state.isRunning || this.state.isSuspended || this.state.isFrozen) return true
     const nowMs = this.options.clock.now()
-    if (this.#turns.pauses.notice(nowMs)) return true
-    const { longCommands } = this.#turns
+    if (this.outages.noticeGap(nowMs)) return true
+    const { longCommands } = this
     if (longCommands.awaitsQuorum) longCommands.heard(from, nowMs)
     this.core.advance(nowMs)
     try {
@@ -460,13 +759,28 @@ export class Member extends MemberParts implements ServingParts {
   }
 
   #onNotice(from: number, bytes: Uint8Array, ageMs: number): void {
-    const { identity, clock, onBroadcast } = this.options
+    const { identity, clock, listeners } = this.options
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return this.watches.keep()
     const isCatchingUp = equalBytes(bytes, 0, bytes.length, CATCHING_UP, 0, CATCHING_UP.length)
     if (isCatchingUp) return this.#turns.yieldUntil(clock.now() + YIELD_MS - ageMs)
     // The silence says nothing about the peer's usual turns, so it must not slow down the detection of its next one.
     const wasBusy = equalBytes(bytes, 0, bytes.length, WAS_BUSY, 0, WAS_BUSY.length)
     if (wasBusy) return this.core.peers.onWasBusy(rowOf(identity.members, from))
-    onBroadcast?.(from, bytes, ageMs)
+    listeners.notice.emit(from, bytes, ageMs)
   }
+}
+
+/** A divergence is detected repeatedly until the replica stops, but is logged only once. */
+function warnOnce(logger: Logger): (why: string) => void {
+  let hasWarned = false
+  return (why) => {
+    if (!hasWarned) warn(logger, `${why}: ${DIVERGENCE_CAUSES}`)
+    hasWarned = true
+  }
+}
+
+/** Derives an integer below 2^53 from random bytes. */
+function integerOf(bytes: Uint8Array): number {
+  const view = new DataView(bytes.buffer, bytes.byteOffset)
+  return (view.getUint32(0, true) >>> 11) * 2 ** 32 + view.getUint32(4, true)
 }

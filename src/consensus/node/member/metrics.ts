@@ -2,7 +2,7 @@ import { METRICS } from '../../metrics/definitions.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { BudgetMetrics } from '../flow/memory-budget.ts'
 import { backlogBytes } from './backlog.ts'
-import type { MemberParts } from './member-parts.ts'
+import type { Member } from './member.ts'
 
 /** The metrics of a member in its epoch. Responses to clients are counted separately, across epochs. */
 export type MemberMetrics = Omit<
@@ -10,31 +10,11 @@ export type MemberMetrics = Omit<
   'done' | 'refused' | 'unknown' | 'responseMs' | 'rollovers' | 'certificateExpiresAtMs' | keyof BudgetMetrics
 >
 
-/** @param own the metrics that only the member itself has */
-export function metricsOf(
-  {
-    core,
-    executor,
-    time,
-    proposals,
-    reads,
-    drops: dropped,
-    checkpointer,
-    catchUp,
-    space,
-    memoryLimit,
-    maxAllowances,
-    shares,
-    backlogMemory,
-    frames,
-    transfers,
-    steering,
-    lag,
-    options,
-  }: MemberParts,
-  own: Pick<Metrics, 'ready' | 'replayMs'>,
-): MemberMetrics {
-  const { identity, engine, journal } = options
+export function metricsOf(member: Member): MemberMetrics {
+  const ready = Number(member.notReady === null)
+  const { core, executor, time, proposals, reads, checkpointer, catchUp, space, options } = member
+  const { backlogMemory, frames, transfers, steering, lag } = member
+  const { identity, engine, journal, memoryLimit, maxAllowances, shares } = options
   const { fast, slow, recovered, noop, recoveries, falseSuspicions, deferred, drops } = core.counts
   const { reads: readKeys, readsWaited, readsBlocked } = core.counts
   const { complete, partial, timedOut: timed_out, abandoned, refused } = reads.counts
@@ -47,7 +27,8 @@ export function metricsOf(
     ({ id }, row) => [id, core.peers.alive(row) ? tenths(core.peers.of(row).roundTripMs) : 0] as const,
   )
   return {
-    ...own,
+    ready,
+    replayMs: member.replayMs,
     lagging: Number(lag.isLagging),
     epoch: identity.members.epoch,
     format: identity.members.clusterVersion.format,
@@ -62,7 +43,7 @@ export function metricsOf(
     falseSuspicions,
     deferred: deferred + frames.omitted + transfers.omitted,
     ...time.metrics,
-    dropped: dropped.all(drops),
+    dropped: member.drops.all(drops),
     committed: core.committed,
     executed: executor.executed.vector,
     oldestUncommittedMs: Math.round(core.oldestUncommittedMs),

@@ -1,6 +1,6 @@
 import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import { MessageType, type Notice, type NoticePosition, type NoticeStatus } from '../../../core/protocol/messages.ts'
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { BroadcastListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'

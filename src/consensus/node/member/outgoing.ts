@@ -223,7 +223,7 @@ function areSame(parts: readonly Uint8Array[], others: readonly Uint8Array[]): b
 }
 
 /** Whether the error was caused by a peer's bytes rather than by this replica. */
-function isForeign(error: unknown): error is EpaxosError {
+export function isForeign(error: unknown): error is EpaxosError {
   return error instanceof EpaxosError && (error.code === ErrorCode.malformed || error.code === ErrorCode.tooLarge)
 }
 

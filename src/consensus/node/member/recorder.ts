@@ -19,7 +19,7 @@ import {
 } from '../../trace/events.ts'
 import type { PartOptions } from '../base/turn-part.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
-import { InstanceObservers } from './instance-observers.ts'
+import type { InstanceObservers } from './instance-observers.ts'
 import { KeyTrail } from './key-trail.ts'
 
 /** The maximum number of entries, which covers a few seconds under load. */
@@ -64,7 +64,7 @@ export interface Recorded {
   readonly time: Pick<AgreedTime, 'now'>
   readonly options: Pick<PartOptions, 'machine' | 'clock'> & {
     readonly engine: Engine
-    readonly observers?: InstanceObservers
+    readonly observers: InstanceObservers
   }
 }
 
@@ -85,7 +85,7 @@ export class Recorder {
   constructor(member: Recorded) {
     const { options } = member
     this.#member = member
-    this.#observers = options.observers ?? new InstanceObservers()
+    this.#observers = options.observers
     this.#fields = At.deps + options.engine.replicas
     this.#entries = new Float64Array(this.#size * this.#fields)
     this.#completeSinceMs = options.clock.now()

@@ -1,6 +1,7 @@
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import { NEARLY_FULL } from '../clients/writes/groups/write-limits.ts'
+import type { JournalWriter } from './outgoing.ts'
 
 /** The free space of a disk. Implementations: the real one in storage/space.ts, and the simulator's. */
 export interface Space {
@@ -18,8 +19,8 @@ export interface Space {
 
 export interface SpaceWatchOptions extends PartOptions {
   readonly space: Space
-  /** The bytes that this replica has written. Space is checked less often while this does not change. */
-  readonly written: () => number
+  /** Space is checked less often while nothing is written. */
+  readonly journal: Pick<JournalWriter, 'bytes'>
   /** Called when the state changes: whether writes are refused, and whether the replica is suspended. */
   readonly changed: (nearlyFull: boolean, full: boolean) => void
 }
@@ -64,7 +65,7 @@ export class SpaceWatch implements TurnPart {
 
   get #pauseMs(): number {
     if (this.#nearlyFull) return LOW_SPACE_CHECK_MS
-    return this.#options.written() === this.#writtenBytes ? IDLE_CHECK_MS : CHECK_MS
+    return this.#options.journal.bytes === this.#writtenBytes ? IDLE_CHECK_MS : CHECK_MS
   }
 
   #adjust(): void {
@@ -102,8 +103,8 @@ export class SpaceWatch implements TurnPart {
   }
 
   async #check(): Promise<void> {
-    const { space, logger, written, changed } = this.#options
-    this.#writtenBytes = written()
+    const { space, logger, journal, changed } = this.#options
+    this.#writtenBytes = journal.bytes
     const free = await space.free()
     this.#freeBytes = free
     const nearlyFull = free < space.nearlyFullBytes

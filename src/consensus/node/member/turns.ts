@@ -1,17 +1,24 @@
 import type { Effects } from '../../../core/protocol/effects.ts'
-import type { CoreStatus } from '../../../core/protocol/handle.ts'
+import type { CoreHandle, CoreStatus } from '../../../core/protocol/handle.ts'
 import { CommandKind } from '../../../core/protocol/messages.ts'
-import type { Budget } from '../../execution/batch-execution.ts'
-import type { Clock } from '../base/clock.ts'
+import type { Clock } from '../../base/clock.ts'
+import type { Budget, LongCommandListener } from '../../execution/batch-execution.ts'
+import type { Executor } from '../../execution/executor.ts'
 import type { TurnPart } from '../base/turn-part.ts'
+import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import { TURN_MS as BUDGET_MS, turnBudget } from '../checkpoints/slices.ts'
 import type { OwnedRead } from '../clients/reads/read-groups.ts'
+import type { Reads } from '../clients/reads/reads.ts'
+import type { StaleReads } from '../clients/reads/stale-reads.ts'
+import type { Proposals } from '../clients/writes/proposals.ts'
 import { AcceptShare } from '../flow/accept-share.ts'
-import { Lag } from '../flow/lag.ts'
+import { Backpressure } from '../flow/backpressure.ts'
 import type { EpochEnd } from './epoch-end.ts'
-import { LongCommands, WAS_BUSY } from './long-commands.ts'
-import type { MemberParts } from './member-parts.ts'
-import { Pauses } from './pauses.ts'
+import type { LongCommands } from './long-commands.ts'
+import type { MemberOptions } from './member-options.ts'
+import type { MemberStateView } from './member-state.ts'
+import type { Outages } from './outages.ts'
+import type { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
 
 /** The most budgets that one turn gets. It then still ends well before peers suspect this replica. */
 const MAX_MERGED_BUDGETS = 8
@@ -20,6 +27,25 @@ const MAX_MERGED_BUDGETS = 8
 const MAX_REST_MS = 200
 
 type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart, Name>>
+
+/** The parts that a turn calls by name. It reaches all others through the hooks of {@link TurnPart}. */
+interface TurnedParts extends LongCommandListener {
+  readonly options: MemberOptions
+  readonly state: MemberStateView
+  readonly core: CoreHandle
+  readonly executor: Executor
+  readonly journal: JournalWriter
+  readonly frames: PeerFrames
+  readonly drops: DropCounter
+  readonly proposals: Proposals
+  readonly reads: Reads
+  readonly staleReads: StaleReads
+  readonly longCommands: LongCommands
+  readonly outages: Outages
+  readonly checkpointer: Pick<Checkpointer, 'executed'> | null
+  readonly epochEnd: Pick<EpochEnd, 'beginIfDue'>
+  fail(error: Error): void
+}
 
 /**
  * Runs the turns of a member. Received messages are already in the core; the batched proposals follow; the turn's
@@ -30,11 +56,9 @@ type WithMethod<Name extends keyof TurnPart> = TurnPart & Required<Pick<TurnPart
 export class Turns {
   /** Schedules the turns that are not triggered by input. */
   readonly pace: Pace
-  readonly longCommands: LongCommands
-  readonly pauses: Pauses
-  readonly #member: MemberParts
+  readonly #member: TurnedParts
   readonly #clock: Clock
-  readonly #epochEnd: EpochEnd
+  readonly #longCommands: LongCommands
   /** The parts, in call order. */
   readonly #parts: readonly TurnPart[]
   /** The parts that implement each hook. */
@@ -45,10 +69,8 @@ export class Turns {
   readonly #budget: Budget
   /** A separate budget for reads that bypass the log, so that reads and execution cannot starve each other. */
   readonly #readBudget: Budget
-  /** Servers that flush their responses after each turn. */
-  readonly #servers = new Set<() => void>()
   readonly #accepts: AcceptShare
-  readonly #lag = new Lag()
+  readonly #backpressure = new Backpressure()
   #armed = false
   #turning = false
   /** When the last turn ended, in ms, if it spent its budget; otherwise null. */
@@ -62,12 +84,12 @@ export class Turns {
   #owedRestMs = 0
   #isResting = false
 
-  constructor(member: MemberParts, epochEnd: EpochEnd, parts: readonly TurnPart[]) {
+  constructor(member: TurnedParts, parts: readonly TurnPart[]) {
     const { core, options } = member
     const { clock } = options
     this.#member = member
     this.#clock = clock
-    this.#epochEnd = epochEnd
+    this.#longCommands = member.longCommands
     this.#parts = parts
     this.#accepts = new AcceptShare(clock)
     this.pace = new Pace({
@@ -78,44 +100,19 @@ export class Turns {
       poll: () => {
         if (!this.#accepts.isWaiting) this.poll()
       },
-      isPaused: () => member.suspended || member.isFrozen,
+      state: member.state,
     })
     this.#turnParts = parts.filter((part) => part.turn !== undefined) as WithMethod<'turn'>[]
     this.#turnedParts = parts.filter((part) => part.turned !== undefined) as WithMethod<'turned'>[]
     this.#backgroundParts = parts.filter((part) => part.background !== undefined) as WithMethod<'background'>[]
     this.#budget = turnBudget(options, member)
     this.#readBudget = turnBudget(options, member)
-    this.longCommands = new LongCommands({
-      clock,
-      quorumPeers: core.quorums.slow - 1,
-      core,
-      discount: (ms) => {
-        core.discount(ms, clock.now())
-        for (const part of parts) part.discount?.(ms)
-      },
-      arm: () => this.arm(),
-    })
-    this.pauses = new Pauses(member, this.longCommands)
-  }
-
-  /** See `LongCommandListener`. During journal replay, nothing has a timeout yet. */
-  afterLongCommand(work: number, startMs: number): void {
-    const { isRunning, options } = this.#member
-    if (!isRunning) return
-    this.longCommands.ended(work, startMs)
-    options.notices.broadcast(WAS_BUSY)
-  }
-
-  /** See `Requests.onTurn`. */
-  onTurn(listener: () => void): () => void {
-    this.#servers.add(listener)
-    return () => this.#servers.delete(listener)
   }
 
   /** Starts the turns, after journal replay. */
   start(): void {
     const nowMs = this.#clock.now()
-    this.longCommands.start(nowMs)
+    this.#longCommands.start(nowMs)
     this.#member.core.start(this.#member.options.journal?.last ?? 0, nowMs)
   }
 
@@ -138,7 +135,7 @@ export class Turns {
 
   /** Schedules a turn after the event loop has processed pending I/O. */
   arm(): void {
-    if (this.#armed || !this.#member.isRunning) return
+    if (this.#armed || !this.#member.state.isRunning) return
     this.#armed = true
     this.#clock.soon(this.#armedTurn)
   }
@@ -180,11 +177,11 @@ export class Turns {
   /** Runs a turn now, unless one is already running. */
   turn(): void {
     const member = this.#member
-    if (this.#turning || !member.isRunning) return
+    if (this.#turning || !member.state.isRunning) return
     const nowMs = this.#clock.now()
-    if (this.pauses.notice(nowMs) && !member.isRunning) return
-    if (member.executor.waitsForQuorum) this.pauses.resumeIfConfirmed()
-    if (this.longCommands.waitsUntilMs > 0) this.longCommands.discountSilence(nowMs)
+    if (member.outages.noticeGap(nowMs) && !member.state.isRunning) return
+    if (member.executor.waitsForQuorum) member.outages.resumeIfConfirmed()
+    if (this.#longCommands.waitsUntilMs > 0) this.#longCommands.discountSilence(nowMs)
     const { proposals, staleReads } = member
     this.#turning = true
     this.#budget.renew(nowMs, this.#budgetsAt(nowMs))
@@ -192,8 +189,8 @@ export class Turns {
     try {
       // Deliver results even on a full disk, and before executing more: they occupy memory until they are delivered.
       if (proposals.responses.pending) proposals.responses.run(this.#budget)
-      if (staleReads.hasWork && !this.longCommands.isYielding) this.#serveStaleReads()
-      if (!member.suspended && !member.isFrozen) this.#takePart(nowMs)
+      if (staleReads.hasWork && !this.#longCommands.isYielding) this.#serveStaleReads()
+      if (!member.state.isSuspended && !member.state.isFrozen) this.#takePart(nowMs)
       if (proposals.responses.pending) this.arm()
     } catch (error) {
       member.fail(error as Error)
@@ -207,7 +204,7 @@ export class Turns {
   #serveStaleReads(): void {
     if (this.#owesExecution) this.arm()
     else this.#member.staleReads.run()
-    this.#owesExecution = this.longCommands.isYielding
+    this.#owesExecution = this.#longCommands.isYielding
   }
 
   /**
@@ -221,10 +218,10 @@ export class Turns {
 
   /** The protocol part of a turn: sends and executes. A suspended or frozen member skips it. */
   #takePart(nowMs: number): void {
-    const { core, executor, frames, reads, memoryBudget } = this.#member
+    const { core, executor, frames, reads, options } = this.#member
     if (core.isCheckDue(nowMs)) {
       core.linksBehind(frames.behind)
-      memoryBudget.scheduler.update(this.#lag.check(core, executor.pending, nowMs))
+      options.memoryBudget.scheduler.update(this.#backpressure.check(core, executor.pending, nowMs))
     }
     core.tick(nowMs)
     // Without a disk to wait for, journaling releases effects at once: then there is more to take.
@@ -237,7 +234,7 @@ export class Turns {
     for (const part of this.#backgroundParts) if (part.hasWork !== false) part.background()
     if ((executor.pending && !this.#isResting) || (reads.hasWork && reads.pending)) this.arm()
     this.#armForBrief(this.#clock.now())
-    if (executor.closed) this.#epochEnd.beginIfDue()
+    if (executor.closed) this.#member.epochEnd.beginIfDue()
     if (this.pace.alarmMs !== null) this.pace.adjust()
   }
 
@@ -257,7 +254,7 @@ export class Turns {
     // Reads that waited for the membership change must be repeated in the next epoch (protocol.md §11).
     if (!executor.closed) {
       for (const read of effects.reads) (read as OwnedRead).finished()
-      if (reads.hasWork && !this.longCommands.isYielding) reads.run(this.#readBudget)
+      if (reads.hasWork && !this.#longCommands.isYielding) reads.run(this.#readBudget)
     }
     return records.length + messages.length + commits.length + rejected.length + effects.reads.length + executed > 0
   }
@@ -270,7 +267,7 @@ export class Turns {
     }
     executor.recheck()
     let instances = 0
-    while (executor.pending && !this.#budget.spent && !this.longCommands.isYielding && !this.#isResting) {
+    while (executor.pending && !this.#budget.spent && !this.#longCommands.isYielding && !this.#isResting) {
       instances += this.#runExecutor()
       if (proposals.responses.pending) proposals.responses.run(this.#budget)
     }
@@ -282,10 +279,10 @@ export class Turns {
     const { core, executor, checkpointer, proposals } = this.#member
     const startMs = this.#clock.now()
     const running = startMs < this.#yieldsUntilMs ? proposals.proposer.running : 0
-    this.longCommands.beforeExecution()
+    this.#longCommands.beforeExecution()
     const instances = executor.run(this.#budget)
     const tookMs = this.#clock.now() - startMs
-    this.longCommands.afterExecution(tookMs)
+    this.#longCommands.afterExecution(tookMs)
     checkpointer?.executed(tookMs)
     // A member that only follows must not rest, or it could fall behind too.
     if (running > 0 && (proposals.proposer.running < running || executor.unfinished?.row === core.id))
@@ -304,8 +301,8 @@ export class Turns {
   poll(): void {
     const nowMs = this.#clock.now()
     const { core, drops, reads } = this.#member
-    this.pauses.notice(nowMs)
-    this.longCommands.discountSilence(nowMs)
+    this.#member.outages.noticeGap(nowMs)
+    this.#longCommands.discountSilence(nowMs)
     try {
       for (const part of this.#parts) part.poll?.(nowMs)
       drops.outOfRange(core.counts.dropped)
@@ -320,7 +317,7 @@ export class Turns {
   turned(): void {
     const nowMs = this.#clock.now()
     for (const part of this.#turnedParts) if (part.hasWork !== false) part.turned(nowMs)
-    for (const server of this.#servers) server()
+    this.#member.options.listeners.turn.emit()
   }
 }
 
@@ -336,8 +333,7 @@ interface PaceOptions {
   readonly parts: readonly TurnPart[]
   readonly turn: () => void
   readonly poll: () => void
-  /** Whether the member is suspended or frozen. */
-  readonly isPaused: () => boolean
+  readonly state: Pick<MemberStateView, 'isSuspended' | 'isFrozen'>
 }
 
 /**
@@ -394,8 +390,8 @@ export class Pace {
 
   /** The next deadline; 0 while something is pending. */
   get #dueMs(): number {
-    const { core, parts, isPaused } = this.#options
-    let earliest = isPaused() ? 0 : core.dueMs
+    const { core, parts, state } = this.#options
+    let earliest = state.isSuspended || state.isFrozen ? 0 : core.dueMs
     for (const part of parts) {
       if (earliest <= 0) return 0
       earliest = Math.min(earliest, part.dueMs ?? earliest)

@@ -1,4 +1,5 @@
 import { availableMemory } from '../../../consensus/system/memory.ts'
+import { localKeys } from '../../../store/requests.ts'
 import type { Port } from '../planning/call.ts'
 import type { CommandTotals } from '../state/statistics.ts'
 import { REDIS_VERSION } from './version.ts'
@@ -100,13 +101,13 @@ const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
       epoch,
       ready: ready ? 1 : 0,
       ...(reason !== '' && { reason }),
-      keys_without_redis_name: replica.keys?.unnamedKeys ?? 0,
+      keys_without_redis_name: localKeys(replica)?.unnamedKeys ?? 0,
       scripts_with_undeclared_keys: replica.metrics().undeclaredScripts,
     }
   },
   keyspace: ({ replica, runtime }) => {
     const nowMs = runtime.wall() - replica.metrics().clockOffsetMs
-    const lines = (replica.keys?.databases ?? []).flatMap(({ keys, expiring, meanExpiryMs }, database) => {
+    const lines = (localKeys(replica)?.databases ?? []).flatMap(({ keys, expiring, meanExpiryMs }, database) => {
       const ttlMs = Math.max(0, Math.round(meanExpiryMs - nowMs))
       return keys === 0 ? [] : [[`db${database}`, `keys=${keys},expires=${expiring},avg_ttl=${ttlMs}`]]
     })

@@ -2,10 +2,14 @@ import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { encodeGroup, encodeOpen } from '../../../consensus/execution/groups.ts'
 import { onlyResult, ResultReader, Status } from '../../../consensus/execution/results.ts'
 import type { Logger } from '../../../consensus/node/base/logger.ts'
-import { type GroupResponse, type Requester, whenSettled } from '../../../consensus/node/base/requests.ts'
+import {
+  type GroupResponse,
+  type Requester,
+  type Requests,
+  whenSettled,
+} from '../../../consensus/node/base/requests.ts'
 import { latin1 } from '../../../core/base/bytes.ts'
 import { ResultOutcome } from '../../../store/encoding/command-results.ts'
-import type { StoreRequests } from '../../../store/requests.ts'
 import { inverseOf, keysOf } from './pops.ts'
 
 /** The delay before a request that was refused, or whose outcome is unknown, is sent again. */
@@ -43,7 +47,7 @@ interface ExpectedGroup {
 export class PutBacks {
   /** The groups whose pops will be added if they execute. */
   readonly #expected = new Set<ExpectedGroup>()
-  readonly #replica: Pick<StoreRequests, 'submit'>
+  readonly #replica: Pick<Requests, 'submit'>
   readonly #runtime: Runtime
   readonly #logger: Logger
   /** The commands that are in no batch yet. The last one is applied first, which restores the order of a list. */
@@ -55,7 +59,7 @@ export class PutBacks {
   #isClosed = false
   #timer: Timer | null = null
 
-  constructor(replica: Pick<StoreRequests, 'submit'>, runtime: Runtime, logger: Logger) {
+  constructor(replica: Pick<Requests, 'submit'>, runtime: Runtime, logger: Logger) {
     this.#replica = replica
     this.#runtime = runtime
     this.#logger = logger

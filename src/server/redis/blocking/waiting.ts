@@ -1,10 +1,10 @@
 import { type Runtime, systemRuntime } from '../../../consensus/base/runtime.ts'
 import { encodeGroup } from '../../../consensus/execution/groups.ts'
-import type { GroupResponse } from '../../../consensus/node/base/requests.ts'
+import type { GroupResponse, Requests } from '../../../consensus/node/base/requests.ts'
 import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { sizesCommand } from '../../../store/encoding/queries.ts'
 import type { KeyWatch } from '../../../store/keyspace/key-watches.ts'
-import type { StoreRequests } from '../../../store/requests.ts'
+import { localKeys } from '../../../store/requests.ts'
 
 /**
  * What a blocked client waits for: list or sorted-set elements, each of which goes to one client, or stream entries.
@@ -57,7 +57,7 @@ const CONFIRM_MS = 100
  * decides which client gets an element; a client that gets nothing stays blocked and keeps its position.
  */
 export class BlockedClients {
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
   readonly #runtime: Runtime
   readonly #queues = new Map<string, Queue>()
   readonly #changed = new Set<Queue>()
@@ -66,7 +66,7 @@ export class BlockedClients {
   #isConfirmDue = false
   #confirmedMs = Number.NEGATIVE_INFINITY
 
-  constructor(replica: StoreRequests, runtime: Runtime = systemRuntime) {
+  constructor(replica: Requests, runtime: Runtime = systemRuntime) {
     this.#runtime = runtime
     this.#replica = replica
   }
@@ -107,7 +107,7 @@ export class BlockedClients {
       const line = lines.get(name)
       if (line?.delete(waiter) && line.size === 0) lines.delete(name)
       if (lines.size > 0) continue
-      this.#replica.keys?.unwatch(watch)
+      localKeys(this.#replica)?.unwatch(watch)
       this.#queues.delete(latin1(key))
     }
     // Pass any remaining elements on to the next waiters.
@@ -151,7 +151,7 @@ export class BlockedClients {
       if (this.#changed.size === 0) queueMicrotask(() => this.#serveChanged())
       this.#changed.add(queue)
     }
-    const watch = this.#replica.keys?.watch([{ key, unchanged: new Uint8Array(0) }], onChange) as KeyWatch
+    const watch = localKeys(this.#replica)?.watch([{ key, unchanged: new Uint8Array(0) }], onChange) as KeyWatch
     const queue: Queue = { key, watch, lines: new Map(), seen: new Map() }
     this.#queues.set(latin1(key), queue)
     return queue
@@ -180,7 +180,7 @@ export class BlockedClients {
 
   /** How many waiters of this line would get a reply from the key. If their group is missing, all get an error. */
   #available(key: Uint8Array, { type, group }: BlockedClient): number {
-    const { keys } = this.#replica
+    const keys = localKeys(this.#replica)
     if (keys === null) return 0
     if (group === undefined) return keys.sizeOf(key, type)
     return keys.undeliveredOf(key, fromLatin1(group)) ?? Number.POSITIVE_INFINITY
@@ -208,6 +208,6 @@ export class BlockedClients {
   }
 
   #progressOf(key: Uint8Array): string {
-    return this.#replica.keys?.progressOf(key) ?? ''
+    return localKeys(this.#replica)?.progressOf(key) ?? ''
   }
 }

@@ -1,4 +1,5 @@
 import { Role } from '../../../store/encoding/roles.ts'
+import { localUsers } from '../../../store/requests.ts'
 import { DEFAULT_USER, type User } from '../../../store/users/users.ts'
 import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
 import { type Plan, replying } from '../planning/plan.ts'
@@ -19,7 +20,7 @@ export const ACL: CommandGroup = {
 }
 
 function names({ replica }: Port): string[] {
-  return [...(replica.users?.all.keys() ?? [])].sort()
+  return [...(localUsers(replica)?.all.keys() ?? [])].sort()
 }
 
 function whoAmI({ session }: RedisCall): Plan {
@@ -31,7 +32,7 @@ function list({ port }: RedisCall): Plan {
   return replying((out) => {
     const { accounts, replica } = port
     const state = accounts.isOpen ? 'on nopass' : accounts.secret.isNeeded ? 'on' : 'off'
-    const users = names(port).map((name) => lineOf(replica.users?.find(name) as User))
+    const users = names(port).map((name) => lineOf(localUsers(replica)?.find(name) as User))
     out.texts([`user ${DEFAULT_USER} ${state} ~* &* +@all`, ...users])
   })
 }

@@ -8,6 +8,7 @@ import { type CommandResult, ResultOutcome } from '../../../store/encoding/comma
 import { dataCommand } from '../../../store/encoding/data-command.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Keyspace } from '../../../store/keyspace/keyspace.ts'
+import { localKeys } from '../../../store/requests.ts'
 import type { Awaited, BlockedClient, Woken } from '../blocking/waiting.ts'
 import type { RedisCall } from '../planning/call.ts'
 import { checkKeys } from '../planning/permission.ts'
@@ -127,7 +128,7 @@ class Wait implements BlockedClient {
     session.endWait = (why) => this.woken(why)
     session.isWorker = true
     if (session.hasEnded || session.isDismissed) this.woken('gone')
-    const isThere = this.type === 'stream' || this.keys.some((key) => port.replica.keys?.has(key) !== false)
+    const isThere = this.type === 'stream' || this.keys.some((key) => localKeys(port.replica)?.has(key) !== false)
     return isThere && !session.isDismissed ? this.#attempting : this.#waiting
   }
 
@@ -196,7 +197,7 @@ class Wait implements BlockedClient {
 
   get #isStream(): boolean {
     const { replica } = this.#call.port
-    return this.keys.every((key) => replica.keys?.typeOf(key) === 'stream')
+    return this.keys.every((key) => localKeys(replica)?.typeOf(key) === 'stream')
   }
 
   #reply(out: RespWriter): void {

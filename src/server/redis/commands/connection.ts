@@ -70,7 +70,7 @@ function ping(call: RedisCall): Plan {
   const { session, port, isQueued } = call
   // Health checks use PING.
   const notReady = isQueued ? null : port.replica.notReady
-  if (notReady !== null) throw new RedisError(`LOADING ${notReady}`)
+  if (notReady !== null) throw new RedisError(`LOADING ${notReady.text}`)
   return replying((out) => {
     if (call.count === 1 && !session.isSubscriberOnly) return out.status('PONG')
     if (session.isSubscriberOnly) {

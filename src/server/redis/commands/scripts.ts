@@ -2,6 +2,7 @@ import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { ResultOutcome } from '../../../store/encoding/command-results.ts'
 import { Role } from '../../../store/encoding/roles.ts'
 import { cacheCommand, scriptCommand, TextForm, wideScript } from '../../../store/encoding/script-command.ts'
+import { localKeys } from '../../../store/requests.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { OK, type Plan, replying } from '../planning/plan.ts'
 import { container, define } from '../planning/table.ts'
@@ -55,7 +56,7 @@ function shaOf(call: RedisCall): CachedScript {
   const sha = call.text(1)
   const known = scripts.find(sha)
   if (known !== undefined) return known
-  const text = sha.length === 40 ? replica.keys?.texts.find(Buffer.from(sha, 'hex')) : undefined
+  const text = sha.length === 40 ? localKeys(replica)?.texts.find(Buffer.from(sha, 'hex')) : undefined
   if (text === undefined) throw new RedisError('NOSCRIPT No matching script. Please use EVAL.')
   return scripts.add(text)
 }

@@ -97,6 +97,6 @@ function quorum({ port }: RedisCall): Plan {
   return replying((out) => {
     const { notReady } = port.replica
     if (notReady === null) out.status('OK the cluster is accepting commands')
-    else out.error(`NOQUORUM ${notReady}`)
+    else out.error(`NOQUORUM ${notReady.text}`)
   })
 }

@@ -1,6 +1,7 @@
 import { reads } from '../../../store/commands/handler/key-specs.ts'
 import { type CommandResult, NO_TAG, readStat } from '../../../store/encoding/command-results.ts'
 import { statCommand } from '../../../store/encoding/commands.ts'
+import { localKeys } from '../../../store/requests.ts'
 
 import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
 import { refusalOf, run } from '../planning/execute.ts'
@@ -53,7 +54,7 @@ function unwatch({ session, port }: RedisCall): Plan {
 
 /** Stops watching all keys. */
 export function endWatch(session: RedisSession, { replica }: Port): void {
-  for (const watch of session.watched?.watches ?? []) replica.keys?.unwatch(watch)
+  for (const watch of session.watched?.watches ?? []) localKeys(replica)?.unwatch(watch)
   session.watched = null
 }
 
@@ -75,7 +76,7 @@ function watch(call: RedisCall): Plan {
     // The keys may have been unwatched in the meantime.
     if (session.watched !== watched) return
     watched.conditions.push(...conditions)
-    const watch = call.port.replica.keys?.watch(conditions)
+    const watch = localKeys(call.port.replica)?.watch(conditions)
     if (watch !== undefined) watched.watches.push(watch)
   })
   checkKeys(plan, session)

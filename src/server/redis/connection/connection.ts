@@ -4,7 +4,6 @@ import { TLSSocket } from 'node:tls'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
-import { PAUSED } from '../../../consensus/node/base/requests.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
@@ -579,8 +578,12 @@ export class RedisConnection implements Wire {
     if (isLost && this.#options.port.replica.notReady !== null) return this.hangUp()
     // After a long pause, the client may have failed over: its input is discarded, and its pops are put back.
     // The command that has caused the pause must still get a reply.
-    if (response?.outcome === 'refused' && response.message === PAUSED) return this.hangUp()
-    if (group.onlyPops && this.#options.port.replica.notReady === PAUSED && !this.#pipeline.hasLaterLongAttempt) {
+    if (response?.outcome === 'refused' && response.notReady === 'paused') return this.hangUp()
+    if (
+      group.onlyPops &&
+      this.#options.port.replica.notReady?.kind === 'paused' &&
+      !this.#pipeline.hasLaterLongAttempt
+    ) {
       if (group.profiles.some(isLongAttempt)) this.#send(Buffer.from(`-${INTERRUPTED}\r\n`.repeat(group.plans.length)))
       return this.hangUp()
     }

@@ -1,6 +1,13 @@
-import { type GroupResponse, type Requester, type Stream, whenSettled } from '../../../consensus/node/base/requests.ts'
+import {
+  type GroupResponse,
+  notReadyRefusal,
+  type Requester,
+  type Stream,
+  whenSettled,
+} from '../../../consensus/node/base/requests.ts'
 import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
+import { localKeys } from '../../../store/requests.ts'
 import type { Port } from '../planning/call.ts'
 import { type FollowUp, isLongAttempt, PlanGroup } from '../planning/group.ts'
 import { Backlog, bytesOf } from './backlog.ts'
@@ -179,8 +186,8 @@ export class Pipeline {
     if (group.isReady) flight.response = null
     else if (group.writes && this.#unsettled > 0) {
       const { notReady } = replica
-      const code = notReady === null ? ErrorCode.busy : ErrorCode.notReady
-      flight.response = { outcome: 'refused', code, message: notReady ?? UNSETTLED }
+      flight.response =
+        notReady === null ? { outcome: 'refused', code: ErrorCode.busy, message: UNSETTLED } : notReadyRefusal(notReady)
     } else {
       const respond = (response: GroupResponse | null) => this.#onResponse(flight, response)
       const added = this.#stream?.add(group.commands.length, respond)
@@ -192,7 +199,7 @@ export class Pipeline {
 
   /** Predicts the size of a group's results, from the strings that it would read now and from recent results. */
   #estimate({ plans }: PlanGroup): number {
-    const { keys } = this.#port.replica
+    const keys = localKeys(this.#port.replica)
     let bytes = 0
     for (const { operations } of plans) {
       for (const operation of operations) bytes += keys?.resultBytes(operation, 0, operation.length) ?? 0

@@ -1,11 +1,11 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
+import type { Requests } from '../../../consensus/node/base/requests.ts'
 import type { Subscribers } from '../../../consensus/node/subscribers.ts'
 import { parseInteger } from '../../../store/commands/handler/arguments.ts'
 import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { checkedName, checkedPattern } from '../../../store/commands/keys/whole-databases.ts'
 import { storedKey } from '../../../store/encoding/databases.ts'
-import type { StoreRequests } from '../../../store/requests.ts'
 import type { Accounts, Principal } from '../../auth/accounts.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import type { BlockedClients } from '../blocking/waiting.ts'
@@ -80,7 +80,7 @@ export interface CommandTable {
 
 /** What all connections of a Redis port share. */
 export interface Port {
-  readonly replica: StoreRequests
+  readonly replica: Requests
   readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table: CommandTable

@@ -1,6 +1,11 @@
 import { encodeGroup, MAX_GROUP_BYTES } from '../../../consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../consensus/execution/results.ts'
-import { type GroupResponse, OUTAGE_SILENCE_MS, PAUSED, type Requester } from '../../../consensus/node/base/requests.ts'
+import {
+  type GroupResponse,
+  OUTAGE_SILENCE_MS,
+  type Requester,
+  type Requests,
+} from '../../../consensus/node/base/requests.ts'
 import { latin1 } from '../../../core/base/bytes.ts'
 import type { CommandProfile } from '../../../store/base/profiler.ts'
 import {
@@ -18,7 +23,6 @@ import {
   withScope,
   withText,
 } from '../../../store/encoding/script-command.ts'
-import type { StoreRequests } from '../../../store/requests.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import { discarded, failed, INTERRUPTED, missing, NO_TIME, notDone, OUT_OF_MEMORY, RedisError } from '../resp/errors.ts'
@@ -166,7 +170,7 @@ export class PlanGroup {
   }
 
   /** Calls `respond` once; with null if the group did not go to the replica. */
-  submit(replica: StoreRequests, requester: Requester, respond: (response: GroupResponse | null) => void): void {
+  submit(replica: Requests, requester: Requester, respond: (response: GroupResponse | null) => void): void {
     const wait = this.plans[0]?.wait
     // Defer the response: another client may end the wait while writing its own replies into the shared buffer.
     if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))
@@ -198,7 +202,7 @@ export class PlanGroup {
     response: GroupResponse | null,
     out: RespWriter,
     recorder: CallRecorder,
-    replica: Pick<StoreRequests, 'notReady'>,
+    replica: Pick<Requests, 'notReady'>,
   ): Generator<void, FollowUp | null> {
     const isBegun = this.plans[0]?.isBegun === true
     const error =
@@ -222,7 +226,7 @@ export class PlanGroup {
         recorder.executed(profile, results.status === Status.applied)
         const followUp = this.#writeResult(at, results, profile, out)
         if (followUp !== null) {
-          if (isBegun || !isLongAttempt(profile) || replica.notReady !== PAUSED) return followUp
+          if (isBegun || !isLongAttempt(profile) || replica.notReady?.kind !== 'paused') return followUp
           fail(plan, INTERRUPTED, out)
           recorder.replied(out.errorPrefixAt(replyStart))
           return { plans: followUp.plans.slice(1), reason: 'step' }

@@ -1,9 +1,9 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
 import { type Change, Watch } from '../../../consensus/execution/watch.ts'
 import type { Logger } from '../../../consensus/node/base/logger.ts'
+import type { Requests } from '../../../consensus/node/base/requests.ts'
 import { askReplica } from '../../../consensus/node/local-calls.ts'
 import { databaseOf } from '../../../store/encoding/databases.ts'
-import type { StoreRequests } from '../../../store/requests.ts'
 import type { Channels } from './channels.ts'
 
 /** The delay before the watch is restarted after an error. */
@@ -15,7 +15,7 @@ const RETRY_MS = 1000
  * writes made through any replica. Every event is `set`, `del` or `expired`, whichever command caused it.
  */
 export class KeyspaceEvents {
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
   readonly #channels: Channels
   readonly #flush: () => void
   readonly #logger: Logger
@@ -24,7 +24,7 @@ export class KeyspaceEvents {
   #isClosed = false
 
   /** @param flush sends what was published */
-  constructor(replica: StoreRequests, channels: Channels, flush: () => void, logger: Logger, runtime: Runtime) {
+  constructor(replica: Requests, channels: Channels, flush: () => void, logger: Logger, runtime: Runtime) {
     this.#replica = replica
     this.#channels = channels
     this.#flush = flush

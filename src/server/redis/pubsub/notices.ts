@@ -1,8 +1,12 @@
 import { type Runtime, systemRuntime, type Timer } from '../../../consensus/base/runtime.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../../consensus/node/base/addresses.ts'
-import { type LossListener, MAX_NOTICE_BYTES, type Members } from '../../../consensus/node/base/requests.ts'
+import {
+  type LossListener,
+  MAX_NOTICE_BYTES,
+  type Members,
+  type Requests,
+} from '../../../consensus/node/base/requests.ts'
 import { RespWriter } from '../../../store/encoding/resp-writer.ts'
-import type { StoreRequests } from '../../../store/requests.ts'
 import { partsOf } from '../resp/address.ts'
 import { type Args, Parser } from '../resp/parser.ts'
 import { type Channels, KINDS, type SubscriptionKind } from './channels.ts'
@@ -51,7 +55,7 @@ export class Notices {
    * be a wildcard address.
    */
   readonly addresses = new Map<number, string>()
-  readonly #replica: StoreRequests
+  readonly #replica: Requests
   readonly #channels: Channels
   readonly #respond: Responder
   readonly #runtime: Runtime
@@ -67,7 +71,7 @@ export class Notices {
   #pause = 1
   #end: () => void = () => {}
 
-  constructor(replica: StoreRequests, channels: Channels, respond: Responder, runtime: Runtime = systemRuntime) {
+  constructor(replica: Requests, channels: Channels, respond: Responder, runtime: Runtime = systemRuntime) {
     this.#replica = replica
     this.#channels = channels
     this.#respond = respond

@@ -1,5 +1,6 @@
+import type { Requests } from '../../../consensus/node/base/requests.ts'
 import { CallTotals, type CommandProfile } from '../../../store/base/profiler.ts'
-import type { StoreRequests } from '../../../store/requests.ts'
+import { localKeys } from '../../../store/requests.ts'
 
 /** Scripts can invent error prefixes, so only this many are counted separately. */
 const MAX_ERROR_PREFIXES = 128
@@ -31,8 +32,8 @@ export class Statistics {
   #expiredBefore: number | null = null
 
   /** Reads the values that the store maintains. Call it after each turn. */
-  sample(replica: StoreRequests): void {
-    const { keys } = replica
+  sample(replica: Requests): void {
+    const keys = localKeys(replica)
     if (keys === null) return
     this.peakBytes = Math.max(this.peakBytes, keys.liveBytes)
     if (this.#expiredBefore !== null) this.expiredKeys = keys.expiredKeys - this.#expiredBefore

@@ -4,6 +4,7 @@ import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
 import { realClock } from '../../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import type { Checkpointer } from '../../../../src/consensus/node/checkpoints/checkpointer.ts'
 import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import type { Space } from '../../../../src/consensus/node/member/space.ts'
 import { EpaxosError } from '../../../../src/core/base/errors.ts'
@@ -229,7 +230,7 @@ test('no checkpoint starts while there is no space for it, which is reported onc
   await subject.start()
   for (let i = 0; i < 100; i++) await subject.submit(putCommand(`key ${i}`, 'x'.repeat(100)))
   await until(() => subject.member.metrics.checkpointFailures > 0, 'the report')
-  assert.is(await codeOf(subject.member.member.copies.checkpoint()), 'disk_full')
+  assert.is(await codeOf((subject.member.member.checkpointer as Checkpointer).take()), 'disk_full')
   assert.is(subject.logged.filter((line) => line.startsWith('not enough disk space for a checkpoint')).length, 1)
   assert.is(subject.member.metrics.checkpoints, 0)
   free = 1_000_000
@@ -253,7 +254,8 @@ test('a checkpoint that did not fit is taken once enough data is deleted', async
   let free = 1_000_000
   const subject = new Subject({ nearlyFullBytes: 2, fullBytes: 1, free: async () => free })
   await subject.start()
-  const take = () => codeOf(subject.member.member.copies.checkpoint().then((reader) => reader.close()))
+  const take = () =>
+    codeOf((subject.member.member.checkpointer as Checkpointer).take().then((reader) => reader.close()))
   await subject.submit(putCommand('k', 'x'.repeat(20_000)))
   assert.is(await take(), 'done')
   free = 10_000

@@ -68,7 +68,7 @@ test('meanwhile it refuses all reads, also those that waited, and reports its la
   throws(() => requests.readStale(getCommand('old')), ['not_ready', new RegExp(RELEASED)])
   await rejects(runner.backup(''), 'not_ready')
   assert.equal(
-    [run.releases.isReleased, runner.notReady, runner.stateHash, runner.metrics.liveBytes],
+    [run.releases.isReleased, runner.notReady?.text, runner.stateHash, runner.metrics.liveBytes],
     [true, 'behind: loading a checkpoint', '', liveBytes],
   )
 

@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert'
 import { encodeGroup, encodeOpen } from '../../../../src/consensus/execution/groups.ts'
 import { prepareGroup } from '../../../../src/consensus/execution/prepare-group.ts'
 import { onlyResult } from '../../../../src/consensus/execution/results.ts'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { restoreBackup } from '../../../../src/consensus/node/checkpoints/restore-backup.ts'
 import { readSurvivor } from '../../../../src/consensus/node/checkpoints/survivor.ts'
 import { DataDirectory, journalIn } from '../../../../src/consensus/storage/directory.ts'
@@ -20,7 +21,6 @@ import { Replica } from '../../../../src/embedded/replica.ts'
 import { readResult } from '../../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
-import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { runCli, withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { until } from '../../../support/until.ts'
@@ -69,7 +69,7 @@ async function read(replica: Replica, key: string): Promise<string> {
 /** The name of a session that a command has opened. */
 function openSession(replica: Replica): Promise<Uint8Array> {
   return new Promise((resolve, reject) => {
-    storeRequestsOf(replica).submit(encodeOpen(), (response) => {
+    requestsOf(replica).submit(encodeOpen(), (response) => {
       if (response.outcome === 'done') resolve(onlyResult(response.results).slice())
       else reject(new CommandError(response.code, response.outcome, response.message))
     })

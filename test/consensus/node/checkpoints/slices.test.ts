@@ -1,10 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { Clock } from '../../../../src/consensus/base/clock.ts'
 import { COMMAND_WORK } from '../../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
 import { ResultReader, Status } from '../../../../src/consensus/execution/results.ts'
-import { type Clock, realClock } from '../../../../src/consensus/node/base/clock.ts'
+import { realClock } from '../../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import type { Consistency, GroupResponse } from '../../../../src/consensus/node/base/requests.ts'
 import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
@@ -79,7 +80,7 @@ test('executes a bounded part of a batch, in a replay as well, and responds when
   const member = makeMember(machine, disk, realClock)
   await member.start()
   await until(() => member.notReady === null, 'the member to be ready')
-  member.onTurn(() => machine.cut())
+  member.shared.listeners.turn.add(() => machine.cut())
   const outcome = await new Promise((resolve) => {
     member.requests.submit(encodeGroup(new Array(COMMANDS).fill(incrementCommand('n'))), (response) =>
       resolve(response.outcome),
@@ -127,7 +128,7 @@ for (const [consistency, command] of Object.entries(LARGE_READS) as [Consistency
     await new Promise((resolve) => member.requests.submit(put, resolve))
     let max = 0
     let bytes = 0
-    member.onTurn(() => {
+    member.shared.listeners.turn.add(() => {
       bytes = 0
     })
     const responded: number[] = []
@@ -169,7 +170,7 @@ test('rewrites few large values in a turn, however small the commands are', asyn
     const ask = (commands: readonly Uint8Array[]) =>
       new Promise<GroupResponse>((resolve) => member.requests.submit(encodeGroup(commands), resolve))
     await ask([putCommand('large', new Uint8Array(LARGE))])
-    member.onTurn(() => machine.cut())
+    member.shared.listeners.turn.add(() => machine.cut())
     machine.max = 0
     assert.is((await ask(new Array(READS).fill(command))).outcome, 'done')
     assert.ok(machine.max <= 2, `${what}: ${machine.max} in a turn`)

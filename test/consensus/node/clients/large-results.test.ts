@@ -29,7 +29,8 @@ for (const [what, mode, command] of CASES) {
   test(`${what} waits for room without a timeout, unless it is small or its client has left`, () =>
     withSites(
       async ({ sites: [site], sleep }) => {
-        const { budget, requests } = site.runner
+        const { requests, shared } = site.runner
+        const budget = shared.memoryBudget
         const redis = site.redis()
         await redis.call('mset', 'large', LARGE, 'small', 'v')
         await redis.call('rpush', 'list:large', LARGE, LARGE)

@@ -1,29 +1,33 @@
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import { ClusterView } from '../../../../src/consensus/node/epochs/cluster-view.ts'
 import { EpochLinks, type EpochLinksOptions } from '../../../../src/consensus/node/epochs/epoch-links.ts'
-import type { Claim } from '../../../../src/consensus/transport/transport.ts'
+import { NodeState } from '../../../../src/consensus/node/epochs/node-state.ts'
+import type { Member } from '../../../../src/consensus/node/member/member.ts'
+import type { Claim, Identity } from '../../../../src/consensus/transport/transport.ts'
 import { Refuses } from '../../../../src/core/protocol/messages.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
 import { suite } from '../../../support/suite.ts'
 
 const test = suite('the links of a replica over its epochs')
 
+function nodeOf(replicas: number, member: object): NodeState {
+  const node = new NodeState({ members: members(replicas), id: 1 } as Identity)
+  node.member = member as Member
+  return node
+}
+
 /** Returns the links of replica 1 of epoch 0, which is adding a learner as replica 2. */
 function links(): EpochLinks {
-  const current = {
-    identity: { members: members(2), id: 1 },
-    member: { handshakes: { admit: async () => 'yes', handshakeState: { bootstrapped: true, clusterId: 'c' } } },
-    leaving: null,
-    reconfiguration: { expects: ({ replicas }: Claim) => replicas === 0 },
-    beginning: Promise.resolve(),
-  }
+  const handshakes = { admit: async () => 'yes', handshakeState: { bootstrapped: true, clusterId: 'c' } }
+  const node = nodeOf(2, { handshakes })
   return new EpochLinks({
-    current,
+    node,
+    cluster: new ClusterView(node, true),
+    reconfiguration: { expects: ({ replicas }: Claim) => replicas === 0 },
     startNonce: new Uint8Array(16),
     transport: { dial: () => {} },
     logger: SILENT,
-    linked: () => {},
-    known: () => {},
   } as unknown as EpochLinksOptions)
 }
 
@@ -57,8 +61,7 @@ test('a new member is down, and no error, while the member of the previous epoch
   const of = (row: number) => peers[row] as (typeof peers)[number]
   const core = { peers: { alive: (row: number) => of(row).alive }, refuses: (row: number) => of(row).refuses }
   const member = { core, options: { identity: { members: members(2) } } }
-  const current = { identity: { members: members(3), id: 1 }, member, leaving: null }
-  const replica = new EpochLinks({ current } as unknown as EpochLinksOptions)
+  const replica = new ClusterView(nodeOf(3, member), true)
   assert.equal([replica.isUp(0), replica.isUp(2), replica.refusesOf(2)], [true, false, Refuses.everything])
 })
 

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import { LAGGING, type NotReady } from '../../../../src/consensus/node/base/not-ready.ts'
 import { EpochRollover } from '../../../../src/consensus/node/epochs/rollover.ts'
 import type { Backlog } from '../../../../src/consensus/node/member/backlog.ts'
 import { EpaxosError } from '../../../../src/core/base/errors.ts'
@@ -18,7 +19,8 @@ function down(bytes: number): Backlog {
 /** A replica with a backlog limit of 1000 bytes, whose backlog the test sets. */
 class Subject {
   backlog = NOTHING
-  ready = true
+  readonly member = this
+  notReady: NotReady | null = null
   moving = false
   freeBytes = Number.POSITIVE_INFINITY
   refusal: Error | null = null
@@ -32,9 +34,7 @@ class Subject {
       limitBytes,
       clock: new SimulatedProcess(this.time, { rate: 1, turnMs: 0 }),
       logger: SILENT,
-      backlog: () => this.backlog,
-      hasSpace: (bytes) => bytes <= this.freeBytes,
-      isReady: () => this.ready,
+      node: this,
       isTransferring: () => this.moving,
       notifyPeers: () => {
         this.notified++
@@ -47,6 +47,10 @@ class Subject {
     })
     this.time.unsettled = 1
     this.rollover.start()
+  }
+
+  hasSpace(bytes: number): boolean {
+    return bytes <= this.freeBytes
   }
 
   async run(ms: number): Promise<void> {
@@ -73,10 +77,10 @@ test('the epoch rolls over each time the backlog for a member exceeds the limit'
 test('no rollover while this replica is not ready, or during a state transfer on any member', async () => {
   const subject = new Subject()
   subject.backlog = down(2000)
-  subject.ready = false
+  subject.notReady = LAGGING
   await subject.run(5000)
   assert.not.ok(subject.rollover.isPostponed)
-  subject.ready = true
+  subject.notReady = null
   subject.moving = true
   await subject.run(5000)
   assert.equal([subject.rollovers, subject.notified], [0, 5])

@@ -55,7 +55,7 @@ test('is not ready, reports that the disk hangs, and completes pending requests 
   await wait(400)
   assert.is(member.notReady, null, 'it may only be slow')
   await wait(200)
-  assert.is(member.notReady, 'the disk is unresponsive')
+  assert.is(member.notReady?.text, 'the disk is unresponsive')
   put()
   assert.equal(outcomes, ['done', 'refused'])
 

@@ -2,6 +2,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { MAX_FRAME_BYTES } from '../../../../src/consensus/transport/transport.ts'
 import { encodeMessage } from '../../../../src/core/codec/core.ts'
 import { sealedFrames } from '../../../../src/core/codec/frame.ts'
@@ -9,7 +10,6 @@ import { CommandKind, type Commit, type Message, MessageType } from '../../../..
 import { Replica } from '../../../../src/embedded/replica.ts'
 import { incrementCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
-import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { serverSuite } from '../../../support/servers.ts'
 import { until } from '../../../support/until.ts'
@@ -105,7 +105,7 @@ test('garbage, unknown types, rows, epochs and long frames are dropped and have 
       await peer.hungUp()
     }
     assert.is(victim.status().stateHash, before.stateHash)
-    assert.is(storeRequestsOf(victim).instances.account(NOOP.row, NOOP.slot)?.state, 'unknown')
+    assert.is(requestsOf(victim).instances.account(NOOP.row, NOOP.slot)?.state, 'unknown')
     assert.is(Buffer.from((await victim.propose(incrementCommand('n', 1))).subarray(1)).toString(), '1')
     await until(() => other.status().stateHash === victim.status().stateHash, 'equal states')
   } finally {

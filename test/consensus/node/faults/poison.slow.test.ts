@@ -2,6 +2,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { contentsOf } from '../../../../src/cli/diagnostics/inspect.ts'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { InspectedDirectory } from '../../../../src/consensus/storage/inspected.ts'
 import { commandText } from '../../../../src/consensus/trace/batch-text.ts'
 import {
@@ -16,7 +17,6 @@ import {
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
 import { scriptCommand, TextForm } from '../../../../src/store/encoding/script-command.ts'
 import { jsonCall } from '../../../../src/store/json/call.ts'
-import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { sideBySide } from '../../../support/side-by-side.ts'
@@ -53,7 +53,7 @@ async function run(
 async function fill(replica: Replica): Promise<void> {
   await replica.call('set', 'before', 1)
   const calls = [jsonCall('set', ['neighbour', 1]), jsonCall('poison', ['first']), jsonCall('set', ['other', 1])]
-  await new Promise((done) => storeRequestsOf(replica).submit(encodeGroup(calls.map(({ command }) => command)), done))
+  await new Promise((done) => requestsOf(replica).submit(encodeGroup(calls.map(({ command }) => command)), done))
   await replica.call('poison', 'second')
   await replica.call('set', 'after', 1)
 }
@@ -184,11 +184,7 @@ test(
   'an instance that takes several slices is not blamed for a kill between them',
   withJournal(async (data) => {
     const calls = Array.from({ length: 2000 }, (_, i) => jsonCall('poison', [`key ${i}`]).command)
-    await run(
-      data,
-      HARMLESS,
-      (replica) => new Promise((done) => storeRequestsOf(replica).submit(encodeGroup(calls), done)),
-    )
+    await run(data, HARMLESS, (replica) => new Promise((done) => requestsOf(replica).submit(encodeGroup(calls), done)))
     const between: string[] = []
     const look = () => between.push(readFileSync(join(data, MARKER), 'utf8').split('\n')[0] as string)
     await run(

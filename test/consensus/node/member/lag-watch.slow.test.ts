@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
-import { LAGGING } from '../../../../src/consensus/node/clients/reads/readiness.ts'
+import { LAGGING, type NotReady } from '../../../../src/consensus/node/base/not-ready.ts'
 import type { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { Random } from '../../../support/random.ts'
@@ -34,7 +34,8 @@ class Members {
   constructor(cluster: PausableCluster, takesMs: number[]) {
     this.#cluster = cluster
     this.takesMs = takesMs
-    for (const [id, member] of cluster.members.entries()) member.onOutage(() => (this.hangUps[id] as number)++)
+    for (const [id, member] of cluster.members.entries())
+      member.shared.listeners.outage.add(() => (this.hangUps[id] as number)++)
     this.#sample([true, true, true])
   }
 
@@ -50,7 +51,7 @@ class Members {
     time.after(SAMPLE_MS, () => this.#sample(isReady))
   }
 
-  notReady(id: number): string | null {
+  notReady(id: number): NotReady | null {
     return (this.#cluster.members[id] as EpochRunner).notReady
   }
 

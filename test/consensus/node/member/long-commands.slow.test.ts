@@ -184,7 +184,7 @@ for (const mode of ['log', 'linearizable', 'stale'] as const) {
   test(`is an outage above the threshold, but gets its response first, if it is a ${mode} read`, () =>
     withCluster([2600, 0, 0], async (clients, { wait, members, warnings }) => {
       const openAtOutages: number[] = []
-      members[0]?.onOutage(() => openAtOutages.push(clients.open))
+      members[0]?.shared.listeners.outage.add(() => openAtOutages.push(clients.open))
       clients.send(0, getCommand(SLOW_KEY), mode)
       await wait(4000)
       assert.equal([openAtOutages, clients.failures, pausesIn(warnings)], [[0], [], [`0: ${OUTAGE}`]])
@@ -199,7 +199,7 @@ for (const takesMs of [
   test(`fails only the other writes of remote clients if the replicas take ${takesMs.join(', ')} ms for it`, () =>
     withCluster(takesMs, async (clients, { wait, members }) => {
       const openAtOutages: number[] = []
-      members[0]?.onOutage(() => openAtOutages.push(clients.open))
+      members[0]?.shared.listeners.outage.add(() => openAtOutages.push(clients.open))
       clients.send(0, putCommand(SLOW_KEY, 'v'))
       // The command exceeds its first allowance, so it starts after a second round trip.
       await wait(16)
@@ -236,7 +236,7 @@ test('delays the detection of failed peers only for some seconds', () =>
     await wait(2200)
     clients.send(0, putCommand('k', 'v'))
     await wait(7500)
-    assert.is(members[0]?.notReady, 'no quorum of replicas is connected')
+    assert.is(members[0]?.notReady?.text, 'no quorum of replicas is connected')
     assert.equal(clients.failures, [CUT_OFF])
     for (const process of processes) process.resume()
   }))
@@ -258,7 +258,7 @@ for (const [what, readMs, workMs] of [
       clients.send(0, getCommand('other'), 'linearizable')
       const stop = clients.repeat(0, getCommand(SLOW_KEY), 'stale')
       await wait(REQUEST_TIMEOUT_MS + 2 * readMs + 500)
-      const seen = [members[0]?.notReady, ...clients.failures]
+      const seen = [members[0]?.notReady?.text, ...clients.failures]
       stop()
       for (const id of [1, 2]) processes[id]?.resume()
       assert.equal(seen, ['no quorum of replicas is connected', CUT_OFF, TIMED_OUT])
@@ -273,7 +273,7 @@ for (const [what, readMs, workMs] of [
       await wait(REQUEST_TIMEOUT_MS + 5000 + 2 * readMs)
       stop()
       // The write has timed out, unless the peers have recovered it.
-      assert.equal([members[0]?.notReady, clients.open], ['the disk is unresponsive', 0])
+      assert.equal([members[0]?.notReady?.text, clients.open], ['the disk is unresponsive', 0])
     }))
 
   test(`a healthy replica fails no request during ${what}`, () =>

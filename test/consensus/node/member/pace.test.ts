@@ -1,4 +1,5 @@
 import * as assert from 'uvu/assert'
+import { MemberState } from '../../../../src/consensus/node/member/member-state.ts'
 import { Pace } from '../../../../src/consensus/node/member/turns.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
@@ -20,7 +21,7 @@ test('polling continues while a client sends sequential requests, and stops when
   const poll = () => {
     polls++
   }
-  const pace: Pace = new Pace({ clock, core, parts: [], turn: () => pace.adjust(), poll, isPaused: () => false })
+  const pace: Pace = new Pace({ clock, core, parts: [], turn: () => pace.adjust(), poll, state: new MemberState() })
   pace.start()
   for (let ms = 0; ms < 1000; ms++) {
     isOpen = ms % 2 === 0

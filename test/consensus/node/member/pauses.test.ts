@@ -28,7 +28,7 @@ class Victim {
     this.#cluster = cluster
     this.runner = cluster.members[0] as EpochRunner
     this.process = cluster.processes[0] as SimulatedProcess
-    this.runner.onOutage(() => this.outages++)
+    this.runner.shared.listeners.outage.add(() => this.outages++)
   }
 
   put(requester = ANY_REQUESTER): void {

@@ -85,7 +85,7 @@ test('a replica reports how far back it knows the keys of all instances', () => 
     machine: {},
     engine: { replicas: 1 },
     clock: { now: () => nowMs },
-    observers: new InstanceObservers(),
+    observers: new InstanceObservers({ member: null }),
   }
   const recorder = new Recorder({ options } as unknown as Recorded)
   assert.equal(recorder.reach, { lastMs: 0, isTruncated: false })
@@ -112,7 +112,7 @@ test('a replica reports how far back it knows the keys of all instances', () => 
 })
 
 test('an instance is shown with all its steps or not at all, 1,000 in a second', () => {
-  const observers = new InstanceObservers()
+  const observers = new InstanceObservers({ member: null })
   const end = observers.observe(() => {})
   const steps = new Map<number, number>()
   for (let slot = 1; slot <= 5000; slot++) {
@@ -130,7 +130,7 @@ test('an instance is shown with all its steps or not at all, 1,000 in a second',
 })
 
 test('an instance that started before the observer subscribed is not shown', () => {
-  const observers = new InstanceObservers()
+  const observers = new InstanceObservers({ member: null })
   observers.observe(() => {})
   assert.equal([observers.samples(1, 5, true, 1000), observers.skipped], [false, 0])
 })

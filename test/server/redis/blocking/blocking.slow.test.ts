@@ -3,9 +3,9 @@ import { text } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
-import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { HANG_MS, until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -48,9 +48,9 @@ async function waits(id: number, command: string): Promise<Client> {
 /** Replica 1 refuses the next request that is submitted to its log. */
 function refuseNextWrite(): void {
   const replica = replicas.replica(1)
-  const { submit } = storeRequestsOf(replica)
-  storeRequestsOf(replica).submit = (_, respond) => {
-    storeRequestsOf(replica).submit = submit
+  const submit = requestsOf(replica).submit.bind(requestsOf(replica))
+  requestsOf(replica).submit = (_, respond) => {
+    requestsOf(replica).submit = submit
     respond({ outcome: 'refused', code: 'busy', message: 'too much' })
   }
 }
@@ -145,16 +145,16 @@ test('a stream entry wakes all readers, and one consumer per group', async () =>
 /** Counts the requests that replica 1 submits to the log while `body` runs. */
 async function submittedDuring(body: () => Promise<void>): Promise<number> {
   const replica = replicas.replica(1)
-  const { submit } = storeRequestsOf(replica)
+  const submit = requestsOf(replica).submit.bind(requestsOf(replica))
   let count = 0
-  storeRequestsOf(replica).submit = (group, respond) => {
+  requestsOf(replica).submit = (group, respond) => {
     count++
     submit.call(replica, group, respond)
   }
   try {
     await body()
   } finally {
-    storeRequestsOf(replica).submit = submit
+    requestsOf(replica).submit = submit
   }
   return count
 }

@@ -1,9 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Respond } from '../../../../src/consensus/node/base/requests.ts'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
-import { storeRequestsOf } from '../../../../src/store/requests.ts'
+import { localKeys } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -33,14 +34,14 @@ function connect(): Client {
 /** Holds back the next write of the Redis port until the returned function is called. */
 async function holdNextWrite(cause: () => void): Promise<() => void> {
   const replica = replicas.replica(0)
-  const { submit } = storeRequestsOf(replica)
+  const submit = requestsOf(replica).submit.bind(requestsOf(replica))
   const held = new Promise<[Uint8Array, Respond]>((resolve) => {
-    storeRequestsOf(replica).submit = (group, respond) => resolve([group, respond])
+    requestsOf(replica).submit = (group, respond) => resolve([group, respond])
   })
   cause()
   const [group, respond] = await held
-  storeRequestsOf(replica).submit = submit
-  return () => storeRequestsOf(replica).submit(group, respond)
+  requestsOf(replica).submit = submit
+  return () => requestsOf(replica).submit(group, respond)
 }
 
 test('a pop that is applied after the replica has hung up is put back; other commands are not', async () => {
@@ -74,7 +75,7 @@ test('a pop that is applied after the replica has hung up is put back; other com
     'the recovery',
   )
   for (const proxy of [...inbound, ...outbound]) proxy.reopen()
-  await until(() => storeRequestsOf(replicas.replica(0)).keys?.has(Buffer.from('text')) === false, 'the late commands')
+  await until(() => localKeys(requestsOf(replicas.replica(0)))?.has(Buffer.from('text')) === false, 'the late commands')
   await replicas.ready()
   const reader = connect()
   await reader.untilReply('sort jobs alpha', /^\*3 \$1 a \$1 b \$1 c$/)

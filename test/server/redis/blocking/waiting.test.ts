@@ -2,9 +2,10 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
+import type { Requests } from '../../../../src/consensus/node/base/requests.ts'
 import { type BlockedClient, BlockedClients, type Woken } from '../../../../src/server/redis/blocking/waiting.ts'
 import { sizesCommand } from '../../../../src/store/encoding/queries.ts'
-import type { StoreRequests } from '../../../../src/store/requests.ts'
+import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('the queues of blocked clients')
@@ -13,22 +14,22 @@ const test = suite('the queues of blocked clients')
  * A replica that lacks an element of `second` whose write was acknowledged elsewhere. A read of one key waits only for
  * the writes of that key (docs/protocol.md, §7), and a read of all keys for all writes.
  */
-function behind(): StoreRequests {
+function behind(): Requests {
   let isThere = false
   const has = (key: Uint8Array) => isThere && String(Buffer.from(key)) === 'second'
   const everything = encodeGroup([sizesCommand()])
   return {
-    keys: {
+    machine: Object.assign(new KeyValueMachine(), {
       watch: () => ({}),
       unwatch: () => {},
       typeOf: (key: Uint8Array) => (has(key) ? 'list' : null),
       sizeOf: (key: Uint8Array) => (has(key) ? 1 : 0),
-    },
+    }),
     read(group: Uint8Array, _: unknown, respond: (respond: object) => void) {
       isThere = Buffer.compare(group, everything) === 0
       respond({ outcome: 'done', results: new Uint8Array(0) })
     },
-  } as unknown as StoreRequests
+  } as unknown as Requests
 }
 
 test('a client does not time out while one of its keys has data that was acknowledged elsewhere', async () => {
@@ -47,13 +48,13 @@ test('a client does not time out while one of its keys has data that was acknowl
 function empty() {
   const replica = {
     reads: 0,
-    keys: { watch: () => ({}), unwatch: () => {}, typeOf: () => null, sizeOf: () => 0, progressOf: () => '' },
+    machine: new KeyValueMachine(),
     read(_group: Uint8Array, _: unknown, respond: (respond: object) => void) {
       replica.reads++
       respond({ outcome: 'done', results: new Uint8Array(0) })
     },
   }
-  return { replica, waiters: new BlockedClients(replica as unknown as StoreRequests) }
+  return { replica, waiters: new BlockedClients(replica as unknown as Requests) }
 }
 
 function waiting(

@@ -3,8 +3,8 @@ import { connect, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { type RedisOptions, type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
-import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { rejects } from '../../../support/throws.ts'
 import { assertWithin } from '../../../support/time-limits.ts'
@@ -44,7 +44,7 @@ test.after(async () => {
 })
 
 test('a connection that is reset while it is paused is released before its turn', async () => {
-  const { budget } = storeRequestsOf(replicas.replica(0))
+  const { budget } = requestsOf(replicas.replica(0))
   const { scheduler } = budget
   const { add } = scheduler
   const holdsInput = () => budget.metrics.budgetUsedBytes > 1 << 20
@@ -271,7 +271,7 @@ test('a wildcard address is never advertised: clients get the local address of t
     return one
   }
   try {
-    await until(() => storeRequestsOf(others.replica(0)).forWrites.length === 3, 'all to be known as ready')
+    await until(() => requestsOf(others.replica(0)).forWrites.length === 3, 'all to be known as ready')
     const listeners: Client[] = []
     for (const host of ['127.0.0.1', '127.0.0.2']) {
       const [one, other] = [await clientAt(a, host), await clientAt(b, host)]

@@ -172,7 +172,7 @@ for (const [freeBytes, valueBytes, maxInstances] of [
     withSites(async ({ sites: [, , site] }) => {
       const connection = site.redis()
       await connection.call('SET', 'ballast', 'x'.repeat(1 << 20))
-      site.runner.memoryLimit.setOwn(site.machine.liveBytes + freeBytes)
+      site.runner.shared.memoryLimit.setOwn(site.machine.liveBytes + freeBytes)
       const writes = [...times(1000, (key) => ['SETRANGE', key, valueBytes - 1, 'x']), ['DEL', 'ballast']]
       const { result, instances, journalBytes } = await site.cost(() => connection.pipeline(writes))
       assert.equal([...new Set(result.map(brief))], [valueBytes, 'OOM', 1])

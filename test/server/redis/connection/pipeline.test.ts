@@ -183,7 +183,7 @@ test('overlapping groups at the memory limit share the credit of their connectio
     const connection = site.redis()
     await connection.call('SETRANGE', 'ballast', 1_000_000, 'x')
     const limit = site.machine.liveBytes
-    site.runner.memoryLimit.setOwn(limit)
+    site.runner.shared.memoryLimit.setOwn(limit)
     const parts = times(20, (key) => [['SET', key, 'x'.repeat(3000)]])
     assert.equal([...new Set((await send(cluster, connection, parts, 1)).map(brief))], ['OK', 'OOM'])
     assertAtMost(site.machine.liveBytes - limit, limit / 128, 'bytes above the limit')

@@ -5,9 +5,9 @@ import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { systemRuntime } from '../../../../src/consensus/base/runtime.ts'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { CONNECTION_BYTES } from '../../../../src/consensus/node/flow/memory-budget.ts'
 import { RedisPort } from '../../../../src/server/redis/server.ts'
-import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { type Site, withSites } from '../../../support/sites/sites.ts'
 import { until } from '../../../support/until.ts'
@@ -82,7 +82,7 @@ function withReplica(clientBudgetBytes: number, body: (scene: Scene) => Promise<
       await body({ site, sleep, crowd })
       for (const { wire } of site.port.sessions) wire.close()
       await sleep(1000)
-      const { budgetUsedBytes, budgetWaiting } = site.runner.budget.metrics
+      const { budgetUsedBytes, budgetWaiting } = site.runner.shared.memoryBudget.metrics
       assert.equal([budgetUsedBytes, budgetWaiting], [0, 0])
     },
     { roundTripMs: [[0]], requestTimeoutMs: 2000, clientBudgetBytes },
@@ -134,7 +134,7 @@ for (const [what, count, words] of [
   test(`${count} connections with ${what} each are read a few at a time, and all succeed`, async () => {
     const replicas = await Replicas.open({ count: 1, availableMemoryBytes: 1 << 30 })
     const options = { host: '127.0.0.1', port: 0, secret: null }
-    const port = new RedisPort(storeRequestsOf(replicas.replica(0)), options, systemRuntime)
+    const port = new RedisPort(requestsOf(replicas.replica(0)), options, systemRuntime)
     port.start()
     try {
       const input = Buffer.from(encodeCommand(words))
@@ -162,7 +162,7 @@ test('100 connections with long pipelines take turns, and a small client passes 
   // Each reading of the clock takes a ms.
   const runtime = { ...systemRuntime, now: () => nowMs++ }
   const options = { host: '127.0.0.1', port: 0, secret: null }
-  const port = new RedisPort(storeRequestsOf(replicas.replica(0)), options, runtime)
+  const port = new RedisPort(requestsOf(replicas.replica(0)), options, runtime)
   port.start()
   try {
     const pinging = (count: number) => new CountingClient(port, Buffer.from('ping\r\n'.repeat(count)), setImmediate)
@@ -239,7 +239,7 @@ test('a message counts once for all its subscribers, until the last of them has 
     assert.is(await publisher.call('publish', 'news', VALUE), 200)
     for (const { socket } of others as CountingClient[]) socket.uncork()
     await sleep(10)
-    const { budgetUsedBytes, budgetDisconnections } = site.runner.budget.metrics
+    const { budgetUsedBytes, budgetDisconnections } = site.runner.shared.memoryBudget.metrics
     assert.is(budgetDisconnections, 0)
     assert.is(Math.floor((budgetUsedBytes - 201 * CONNECTION_BYTES) / VALUE.length), 1)
     last.socket.uncork()
@@ -249,7 +249,7 @@ test('a message counts once for all its subscribers, until the last of them has 
 
 test('a reply that the port builds by itself waits for the budget', () =>
   withReplica(MIN_BUDGET_BYTES, async ({ site, sleep, crowd }) => {
-    const others = site.runner.budget.open()
+    const others = site.runner.shared.memoryBudget.open()
     others.take(MIN_BUDGET_BYTES - 10 * MIB)
     const clients = crowd(1, `multi\r\n${'command\r\n'.repeat(200)}exec\r\n`)
     await sleep(1000)
@@ -281,7 +281,7 @@ for (const [what, input, leave] of [
     const options = { host: '127.0.0.1', port: 0, secret: null }
     // No timer of the port fires, however slow the machine is.
     const after = (ms: number, action: () => void) => systemRuntime.after(ms + 3_600_000, action).unref()
-    const port = new RedisPort(storeRequestsOf(replicas.replica(0)), options, { ...systemRuntime, after })
+    const port = new RedisPort(requestsOf(replicas.replica(0)), options, { ...systemRuntime, after })
     port.start()
     const visit = async () => {
       const client = new CountingClient(port, Buffer.from(input), setImmediate)

@@ -2,9 +2,9 @@ import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
-import { storeRequestsOf } from '../../../../src/store/requests.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -98,7 +98,7 @@ test('an atomic operation that is too large gets an error, and other clients are
 
 test('an unexpected error closes its own connection, and no other', async () => {
   const logged: string[] = []
-  const broken = new Proxy(storeRequestsOf(replicas.replica(0)), {
+  const broken = new Proxy(requestsOf(replicas.replica(0)), {
     get(replica, name) {
       if (name === 'submit') {
         return () => {

@@ -2,11 +2,10 @@ import { mock } from 'node:test'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { systemRuntime } from '../../../../src/consensus/base/runtime.ts'
-import type { BroadcastListener } from '../../../../src/consensus/node/base/requests.ts'
+import type { BroadcastListener, Requests } from '../../../../src/consensus/node/base/requests.ts'
 import { OWN_CLUSTER_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import { Channels } from '../../../../src/server/redis/pubsub/channels.ts'
 import { Notices } from '../../../../src/server/redis/pubsub/notices.ts'
-import type { StoreRequests } from '../../../../src/store/requests.ts'
 import { FakeRequests } from '../../../support/clusters/fake-requests.ts'
 
 const test = suite('notices between Redis ports')
@@ -15,7 +14,7 @@ const test = suite('notices between Redis ports')
 function open(up: Set<number>, hosts = '127.0.0.') {
   const broadcasts: string[] = []
   let onBroadcast: BroadcastListener = () => {}
-  const replica: Partial<StoreRequests> = {
+  const replica: Partial<Requests> = {
     id: 0,
     members: () => ({
       epoch: 0,
@@ -32,7 +31,7 @@ function open(up: Set<number>, hosts = '127.0.0.') {
     },
   }
   const notices = new Notices(
-    replica as StoreRequests,
+    replica as Requests,
     new Channels(systemRuntime, new FakeRequests(0).budget, () => {}),
     ([word]) => JSON.parse(word ?? ''),
   )

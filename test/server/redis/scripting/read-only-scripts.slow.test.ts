@@ -84,7 +84,7 @@ for (const [where, options, gapMs] of [
     withSites(async (cluster) => {
       const [site] = cluster.sites
       await site.redis().call('SET', 'a:n', 0)
-      site.runner.memoryLimit.setOwn(1)
+      site.runner.shared.memoryLimit.setOwn(1)
       await assertInOrder(cluster, () => [['EVAL_RO', GET, 1, 'a:n']])
       assert.is(site.machine.texts.size, 0)
     }, options))
@@ -93,9 +93,9 @@ for (const [where, options, gapMs] of [
 test('a text that was not cached for lack of room is cached by the next call that misses it', () =>
   withSites(async ({ sites: [site] }) => {
     const connection = site.redis()
-    site.runner.memoryLimit.setOwn(1)
+    site.runner.shared.memoryLimit.setOwn(1)
     assert.is(await connection.call('EVAL_RO', 'return 1', 0), 1)
-    site.runner.memoryLimit.setOwn(1 << 30)
+    site.runner.shared.memoryLimit.setOwn(1 << 30)
     assert.is(await connection.call('EVAL_RO', 'return 1', 0), 1)
     assert.is(site.machine.texts.size, 1)
   }))

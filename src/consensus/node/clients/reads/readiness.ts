@@ -1,5 +1,6 @@
 import type { CoreHandle } from '../../../../core/protocol/handle.ts'
 import { encodeHashKey } from '../../../execution/groups.ts'
+import { LAGGING, type NotReady } from '../../base/not-ready.ts'
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
@@ -88,14 +89,6 @@ export class Freshness implements TurnPart {
 /** Each row waits this much longer than the previous one before it proposes a hash key, to avoid conflicts. */
 const HASH_KEY_STAGGER_MS = 100
 
-export const LAGGING = 'lagging: execution does not keep up with a majority of the members'
-const CATCHING_UP = 'catching up'
-
-/** Whether a replica that is not ready for this reason can still propose and execute, although slowly. */
-export function isOnlyBehind(reason: string): boolean {
-  return reason.startsWith(LAGGING) || reason.startsWith(CATCHING_UP)
-}
-
 interface ReadinessOptions extends PartOptions {
   readonly lag: { readonly isLagging: boolean }
   readonly proposals: Pick<Proposals, 'submitEmpty' | 'submitAlone'>
@@ -149,13 +142,13 @@ export class Readiness implements TurnPart {
   }
 
   /** Why the replica is not ready; null if it is ready. */
-  get reason(): string | null {
+  get reason(): NotReady | null {
     const { core, lag } = this.#options
-    if (core.isDiskHung) return 'the disk is unresponsive'
-    if (!core.hasQuorum) return 'no quorum of replicas is connected'
+    if (core.isDiskHung) return { kind: 'disk hung', text: 'the disk is unresponsive' }
+    if (!core.hasQuorum) return { kind: 'no quorum', text: 'no quorum of replicas is connected' }
     if (this.#stage === 'done') return null
-    if (!this.#decided) return 'recovering commands from before the restart'
-    return lag.isLagging ? LAGGING : CATCHING_UP
+    if (!this.#decided) return { kind: 'recovering', text: 'recovering commands from before the restart' }
+    return lag.isLagging ? LAGGING : { kind: 'catching up', text: 'catching up' }
   }
 
   get dueMs(): number {

@@ -112,7 +112,7 @@ export class StaleReads implements TurnPart {
     if (!isOneGroup(reader, bytes))
       throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of commands, and nothing after it')
     const notReady = reader.count === 0 ? this.#options.notReady() : null
-    if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady)
+    if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady.text)
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)
     return this.#applied.apply(read, null)
   }

@@ -1,4 +1,4 @@
-import type { Clock } from '../../base/clock.ts'
+import type { Clock } from '../../../base/clock.ts'
 import type { Logger } from '../../base/logger.ts'
 
 /** Clocks that differ by more than this disagree, and a larger jump of the agreed time is not trusted. */

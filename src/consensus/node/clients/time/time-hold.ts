@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import { FootprintBuilder } from '../../../../core/engine/footprint.ts'
 import { prepareGroup } from '../../../execution/prepare-group.ts'
-import { type Respond, refusalBy } from '../../base/requests.ts'
+import { notReadyRefusal, type Respond, refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { MAX_WAITING_BYTES } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
@@ -100,7 +100,7 @@ export class TimeHold implements TurnPart {
     if (this.#held.length === 0) return
     const reason = notReady()
     if (reason === null) this.#release(nowMs)
-    else this.abandon(ErrorCode.notReady, reason)
+    else for (const { respond } of this.#take()) respond(notReadyRefusal(reason))
     arm()
   }
 

@@ -13,7 +13,7 @@ const COMMANDS = [getCommand('k'), putCommand('k', 'v')]
 
 /** Submits a read and a write, and resolves with their final statuses. */
 function submit({ runner }: Site, client: 'stays' | 'leaves', group = encodeGroup(COMMANDS)): Promise<Status[]> {
-  const account = runner.budget.open()
+  const account = runner.shared.memoryBudget.open()
   return new Promise((resolve, reject) => {
     runner.requests.submit(
       group,

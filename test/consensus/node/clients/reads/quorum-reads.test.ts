@@ -214,7 +214,7 @@ test('many groups that wait for such a key get partial responses over several tu
     beginSlowWrite(second)
     let max = 0
     let bytes = 0
-    second.member.onTurn(() => {
+    second.member.shared.listeners.turn.add(() => {
       bytes = 0
     })
     const gets = encodeGroup([getCommand('slow'), getCommand('large')])

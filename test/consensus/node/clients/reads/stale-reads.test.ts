@@ -39,16 +39,16 @@ test('stale reads are served once the journal is replayed, ready or not, even on
     requestTimeoutMs: 5000,
     failed: () => {},
   })
-  assert.match(member.notReadable ?? '', /journal is being replayed/)
+  assert.match(member.node.notReadable?.text ?? '', /journal is being replayed/)
   await member.start()
-  assert.is(member.notReadable, null)
+  assert.is(member.node.notReadable, null)
   await until(() => member.notReady === null, 'the member to be ready')
   free = 0
-  await until(() => member.notReady === 'the disk is full', 'the member to see that the disk is full')
-  assert.is(member.notReadable, null)
+  await until(() => member.notReady?.text === 'the disk is full', 'the member to see that the disk is full')
+  assert.is(member.node.notReadable, null)
   free = 2
   await member.close()
-  assert.match(member.notReadable ?? '', /shutting down/)
+  assert.match(member.node.notReadable?.text ?? '', /shutting down/)
 })
 
 test.run()

@@ -1,14 +1,14 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Lag } from '../../../../src/consensus/node/flow/lag.ts'
+import { Backpressure } from '../../../../src/consensus/node/flow/backpressure.ts'
 import { ProtocolCounts } from '../../../../src/core/protocol/effects.ts'
 
-const test = suite('the lag of a member')
+const test = suite('the backpressure of a member')
 
 /** A member that writes one journal value in each ms. */
 function setUp() {
   const core = { durableNumber: 0, nextNumber: 1, counts: new ProtocolCounts() }
-  const lag = new Lag()
+  const backpressure = new Backpressure()
   let nowMs = 0
   /** Returns the distinct verdicts, in order, of 3 s in which each value takes this long to become durable. */
   const verdicts = (lateMs: number, isExecuting = false) => {
@@ -16,7 +16,7 @@ function setUp() {
     for (const endMs = nowMs + 3000; nowMs < endMs; nowMs += 10) {
       core.nextNumber = nowMs + 1
       core.durableNumber = Math.max(core.durableNumber, nowMs - lateMs)
-      const isLagging = lag.check(core, isExecuting, nowMs)
+      const isLagging = backpressure.check(core, isExecuting, nowMs)
       if (isLagging !== seen.at(-1)) seen.push(isLagging)
     }
     return seen

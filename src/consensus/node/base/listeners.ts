@@ -1,0 +1,26 @@
+import type { Announcement } from '../../transport/transport.ts'
+import type { BroadcastListener, LossListener } from './requests.ts'
+
+/** The subscriptions of the front ends to the events of a replica, across epochs. `Requests` describes each event. */
+export class Listeners {
+  readonly turn = new Topic()
+  readonly outage = new Topic()
+  readonly notice = new Topic<Parameters<BroadcastListener>>()
+  readonly noticeLoss = new Topic<Parameters<LossListener>>()
+  /** A peer has connected. */
+  readonly link = new Topic<[peer: number, announcement: Announcement]>()
+}
+
+class Topic<Arguments extends unknown[] = []> {
+  readonly #listeners = new Set<(...args: Arguments) => void>()
+
+  /** Returns a function that unsubscribes. */
+  add(listener: (...args: Arguments) => void): () => void {
+    this.#listeners.add(listener)
+    return () => this.#listeners.delete(listener)
+  }
+
+  emit(...args: Arguments): void {
+    for (const listener of this.#listeners) listener(...args)
+  }
+}

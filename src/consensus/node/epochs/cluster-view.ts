@@ -1,0 +1,63 @@
+import { rowOf } from '../../../core/protocol/membership.ts'
+import { Refuses } from '../../../core/protocol/messages.ts'
+import type { Claim, Identity } from '../../transport/transport.ts'
+import type { Member } from '../member/member.ts'
+import type { NodeState } from './node-state.ts'
+
+/** What a replica knows about each member, including itself. Members are named by id. */
+export class ClusterView {
+  /** The handshake claims of the peers that were dialled in this epoch. */
+  readonly claims = new Map<number, Claim>()
+  /** The peers with durability "memory". */
+  readonly memoryOnly = new Set<number>()
+  readonly #node: NodeState
+  readonly #isDurable: boolean
+
+  constructor(node: NodeState, isDurable: boolean) {
+    this.#node = node
+    this.#isDurable = isDurable
+  }
+
+  isUp(id: number): boolean {
+    const { identity, role, member, linked } = this.#node
+    if (id === identity.id) return true
+    if (role.kind !== 'member' || member === null) return linked.has(id)
+    const row = rowIn(member, id)
+    return row >= 0 && member.core.peers.alive(row)
+  }
+
+  /** Which client requests a member refuses: one of `Refuses`. */
+  refusesOf(id: number): number {
+    const { role, member, linked } = this.#node
+    if (role.kind !== 'member' || member === null) return linked.has(id) ? Refuses.nothing : Refuses.everything
+    const row = rowIn(member, id)
+    return row < 0 ? Refuses.everything : member.core.refuses(row)
+  }
+
+  /** See `Requests.forWrites`. */
+  get forWrites(): readonly number[] {
+    const members = (this.#node.identity.members?.members ?? []).map(({ id }) => ({ id, refuses: this.refusesOf(id) }))
+    const minRefuses = Math.min(Refuses.writes, ...members.map(({ refuses }) => refuses))
+    return members.flatMap(({ id, refuses }) => (refuses === minRefuses ? [id] : []))
+  }
+
+  /** What a member reports about itself; undefined if this replica has not dialled it. */
+  reportOf(id: number): Identity | Claim | undefined {
+    return id === this.#node.identity.id ? this.#node.identity : this.claims.get(id)
+  }
+
+  /** False for a member that is known to have durability "memory": it cannot follow a change. */
+  isDurable(id: number): boolean {
+    return id === this.#node.identity.id ? this.#isDurable : !this.memoryOnly.has(id)
+  }
+
+  /** The incarnation of a member's data directory, if it is durably recorded here; otherwise null. */
+  incarnationOf(id: number): Uint8Array | null {
+    return this.#node.requireMember().incarnations.incarnationOf(id)
+  }
+}
+
+/** The row of a replica in the core of a member. While an epoch starts, that is still the core of the previous one. */
+function rowIn(member: Member, id: number): number {
+  return rowOf(member.options.identity.members, id)
+}

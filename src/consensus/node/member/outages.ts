@@ -1,0 +1,188 @@
+import { ErrorCode } from '../../../core/base/errors.ts'
+import type { CoreHandle } from '../../../core/protocol/handle.ts'
+import { OUTAGE_MS, OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
+import { UNLIMITED } from '../../execution/batch-execution.ts'
+import type { Executor } from '../../execution/executor.ts'
+import { LAGGING } from '../base/not-ready.ts'
+import type { TurnPart } from '../base/turn-part.ts'
+import { type Readiness, ReadOfAll } from '../clients/reads/readiness.ts'
+import type { AgreedTime } from '../clients/time/agreed-time.ts'
+import type { Proposals } from '../clients/writes/proposals.ts'
+import type { LongCommands } from './long-commands.ts'
+import type { MemberOptions } from './member-options.ts'
+import type { MemberStateView } from './member-state.ts'
+
+/** A longer gap between two turns, apart from long work, means that the process was paused, as by SIGSTOP. */
+export const STALL_MS = 1000
+
+const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
+
+/** What an outage affects. */
+interface OutageParts {
+  readonly options: MemberOptions
+  readonly state: MemberStateView
+  readonly core: CoreHandle
+  readonly executor: Executor
+  readonly longCommands: LongCommands
+  readonly proposals: Proposals
+  readonly readiness: Pick<Readiness, 'restart'>
+  readonly time: Pick<AgreedTime, 'abandon'>
+  readonly timeHold: Abandonable
+  readonly reads: Abandonable
+  readonly watches: Abandonable
+  arm(): void
+  fail(error: Error): void
+}
+
+type Abandonable = Required<Pick<TurnPart, 'abandon'>>
+
+/**
+ * Makes a member give up its clients when they may have failed over, so that no abandoned write takes effect later
+ * (protocol.md §8, Outages). An outage ends when `Readiness` has passed its check again. It has one of three causes:
+ *
+ * - {@link poll}: the member is cut off from every quorum, or from its disk.
+ * - {@link onLag}: it executes more slowly than a majority.
+ * - {@link noticeGap}: its event loop has stood still for more than `OUTAGE_SILENCE_MS`, for whatever reason.
+ *
+ * After a shorter gap, connections stay open and requests go on. But during a pause, the peers may have accepted a copy
+ * of this data directory instead (§9). So nothing more executes until a quorum has responded to a new probe.
+ */
+export class Outages implements TurnPart {
+  readonly #member: OutageParts
+  /** An epoch that has had no quorum yet is still starting, and its requests wait for their timeouts. */
+  #contact: 'starting' | 'serving' | 'cut off' = 'starting'
+  /** Since when the member has been unable to commit, in ms; infinity while it is able to. */
+  #stuckSinceMs = Number.POSITIVE_INFINITY
+  /** How far the wall clock was ahead at the last activity, in ms. A suspension may stop only the monotonic clock. */
+  #aheadMs = Number.POSITIVE_INFINITY
+  /** The probe that execution waits for; null if there is none. */
+  #check: { readonly read: ReadOfAll; readonly probe: number } | null = null
+  /** The sum of the pauses since a quorum last responded, in ms. Clients were not served between them either. */
+  #earlierMs = 0
+
+  constructor(member: OutageParts) {
+    this.#member = member
+  }
+
+  /** The servers hang up. Clients must not return before the member has executed what it has missed. */
+  #begin(): void {
+    this.#member.readiness.restart()
+    this.#member.options.listeners.outage.emit()
+  }
+
+  /** Begins an outage, and withdraws the writes of the clients that may fail over. */
+  #giveUpClients(message: string): void {
+    const { proposals, timeHold } = this.#member
+    this.#begin()
+    proposals.proposer.withdraw()
+    proposals.abandonRemote(message)
+    timeHold.abandon(ErrorCode.notReady, message)
+  }
+
+  /** Withdraws the writes of the member for as long as it is cut off. */
+  poll(nowMs: number): void {
+    const { core, proposals, state, options } = this.#member
+    // The peers leave an epoch that is ending.
+    if (state.isFrozen || !options.epochs.isOpen) return
+    const mayCommit = core.hasQuorum && !core.isDiskHung
+    this.#stuckSinceMs = mayCommit ? Number.POSITIVE_INFINITY : Math.min(this.#stuckSinceMs, nowMs)
+    const isHeard = core.peers.countHeard(nowMs - OUTAGE_SILENCE_MS) >= core.quorums.slow
+    if (isHeard && mayCommit) this.#contact = 'serving'
+    if (isHeard && nowMs - this.#stuckSinceMs < OUTAGE_MS) return
+    proposals.proposer.withdraw()
+    if (this.#contact === 'starting') return
+    if (this.#contact === 'serving') this.#begin()
+    this.#contact = 'cut off'
+    proposals.abandonRemote(CUT_OFF)
+  }
+
+  discount(ms: number): void {
+    this.#stuckSinceMs += ms
+  }
+
+  /** Called when the member begins to lag. Unless it was ready, it has no clients to give up. */
+  onLag(wasReady: boolean): void {
+    const { readiness, reads, watches } = this.#member
+    if (!wasReady) return readiness.restart()
+    this.#giveUpClients(LAGGING.text)
+    for (const part of [reads, watches]) part.abandon(ErrorCode.timeout, LAGGING.text)
+  }
+
+  /** Whether the current gap is an outage, which {@link noticeGap} has yet to begin. */
+  isLongGap(nowMs: number): boolean {
+    const suspendedMs = Math.max(0, this.#member.options.clock.wall() - nowMs - this.#aheadMs)
+    return this.#earlierMs + nowMs - this.#member.longCommands.awakeMs + suspendedMs > OUTAGE_SILENCE_MS
+  }
+
+  /** Called before each activity. Returns whether an outage has begun; queued frames are then ignored. */
+  noticeGap(nowMs: number): boolean {
+    const member = this.#member
+    const { longCommands } = member
+    const aheadMs = member.options.clock.wall() - nowMs
+    const suspendedMs = aheadMs > this.#aheadMs ? aheadMs - this.#aheadMs : 0
+    if ((nowMs < longCommands.quietUntilMs && suspendedMs <= STALL_MS) || !member.state.isRunning) {
+      longCommands.awakeMs = nowMs
+      this.#aheadMs = aheadMs
+      return false
+    }
+    const gapMs = this.#earlierMs + nowMs - longCommands.awakeMs + suspendedMs
+    const isOutage = gapMs > OUTAGE_SILENCE_MS
+    if (isOutage) this.#beginAfterGap(gapMs)
+    this.#aheadMs = aheadMs
+    const pausedMs = longCommands.wake(nowMs)
+    if (pausedMs + suspendedMs > STALL_MS) {
+      this.#probe(nowMs)
+      if (!isOutage) this.#continueAfter(gapMs, pausedMs)
+    }
+    return isOutage
+  }
+
+  /** The member stays unready throughout, so that the input which follows a response is not accepted. */
+  #beginAfterGap(gapMs: number): void {
+    const member = this.#member
+    const { executor, proposals, options } = member
+    const { identity, transport, logger, workCredit } = options
+    logger.warn({ stalledMs: Math.round(gapMs) }, 'process was paused or busy; disconnecting clients and peers')
+    // A proxy may have cut off the reply to a write on credit. Its client would resend it, and cause the next outage.
+    workCredit.close()
+    try {
+      // A client that gets no response to its long command would resend it for ever.
+      if (executor.unfinished !== null && !member.state.isSuspended) executor.run(UNLIMITED, 1)
+      proposals.respondToExecuted()
+    } catch (error) {
+      return member.fail(error as Error)
+    }
+    this.#giveUpClients('the replica was paused or busy during the request')
+    for (const { id } of identity.members.members) if (id !== identity.id) transport.drop(id)
+    this.#earlierMs = 0
+  }
+
+  #continueAfter(gapMs: number, pausedMs: number): void {
+    this.#member.options.logger.warn({ stalledMs: Math.round(gapMs - this.#earlierMs) }, 'process pause detected')
+    this.#earlierMs = this.#check === null ? 0 : gapMs
+    this.#member.longCommands.discountPause(pausedMs)
+  }
+
+  /** A peer that has accepted a copy has closed its links to this process, and so does not respond. */
+  #probe(nowMs: number): void {
+    const { core, executor, time } = this.#member
+    time.abandon()
+    if (!core.bootstrapped) return
+    if (this.#check !== null) this.#check.read.wanted = false
+    const read = new ReadOfAll(() => {})
+    core.advance(nowMs)
+    core.read([read])
+    this.#check = { read, probe: core.reads.number }
+    executor.waitsForQuorum = true
+    this.#member.arm()
+  }
+
+  /** Resumes execution if a quorum has responded. Call it in each turn while `Executor.waitsForQuorum` is set. */
+  resumeIfConfirmed(): void {
+    const { core, executor } = this.#member
+    if (this.#check === null || core.reads.probes.has(this.#check.probe)) return
+    this.#check = null
+    this.#earlierMs = 0
+    executor.waitsForQuorum = false
+  }
+}

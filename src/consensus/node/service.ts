@@ -1,0 +1,283 @@
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import {
+  clusterVersionText,
+  FORMAT_VERSION,
+  isSameClusterVersion,
+  MIN_CLUSTER_VERSION,
+} from '../../core/protocol/cluster-version.ts'
+import { VERSION } from '../base/version.ts'
+import type { StateMachine } from '../execution/machine.ts'
+import { type Metrics, statusOf } from '../metrics/metrics.ts'
+import type { ServerKind } from '../transport/server.ts'
+import type { Announcement } from '../transport/transport.ts'
+import { whyNotAdvertised } from './base/addresses.ts'
+import type { Drain } from './base/drain.ts'
+import type { MaxAllowances } from './base/max-allowances.ts'
+import { LAGGING, type NotReady } from './base/not-ready.ts'
+import type {
+  Backup,
+  BroadcastListener,
+  ChangeRequest,
+  Instances,
+  LossListener,
+  Members,
+  QuickStatus,
+  ReadMode,
+  Requester,
+  Requests,
+  Respond,
+  Status,
+  Stream,
+} from './base/requests.ts'
+import type { Security } from './base/security.ts'
+import { ClientUrls } from './client-urls.ts'
+import { MEMORY_FULL } from './clients/writes/groups/memory-limit.ts'
+import { JOURNAL_FULL, NEARLY_FULL } from './clients/writes/groups/write-limits.ts'
+import { checkedChange } from './epochs/changes.ts'
+import type { EpochRunner } from './epochs/epoch-runner.ts'
+import type { MemoryBudget } from './flow/memory-budget.ts'
+import { RUNTIME, runtimeWarnings } from './identity/runtimes.ts'
+import { stateWarnings } from './member/state-warnings.ts'
+import type { ResolvedOptions } from './options.ts'
+import { ReadinessLog } from './readiness-log.ts'
+
+/** The status warning after a final backup. */
+const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos resume` to accept writes again'
+
+export interface ServiceOptions
+  extends Pick<ResolvedOptions, 'machine' | 'clientUrl' | 'cluster' | 'durability' | 'engine' | 'logger'> {
+  readonly security: Security
+  readonly server: ServerKind
+}
+
+/** The boundary of a replica: all that the servers and the public class `Replica` can ask of a running one. */
+export class ReplicaService implements Requests {
+  readonly machine: StateMachine
+  readonly security: Security
+  readonly clientUrl: string
+  readonly budget: MemoryBudget
+  readonly maxAllowances: MaxAllowances
+  readonly drain: Drain
+  readonly instances: Instances
+  /** Set once the state machine has released its resources, and must not be called any more. */
+  isMachineClosed = false
+  readonly #runner: EpochRunner
+  readonly #options: ServiceOptions
+  readonly #urls: ClientUrls
+  readonly #readinessLog: ReadinessLog
+  /** The runtime that each peer has last announced, by id. */
+  readonly #runtimes = new Map<number, string | undefined>()
+  /** What was last passed to the log: the text of {@link notReady}, and the warning about membership changes. */
+  #loggedReason: string | null | undefined
+  #loggedWarning: string | null = null
+
+  constructor(runner: EpochRunner, options: ServiceOptions) {
+    const { shared } = runner
+    this.machine = options.machine
+    this.security = options.security
+    this.clientUrl = options.clientUrl
+    this.budget = shared.memoryBudget
+    this.maxAllowances = shared.maxAllowances
+    this.drain = shared.drain
+    this.instances = shared.observers
+    this.#runner = runner
+    this.#options = options
+    this.#urls = new ClientUrls(() => this.id, options.clientUrl)
+    this.#readinessLog = new ReadinessLog(options.logger)
+    shared.listeners.link.add((peer, announcement) => this.#onLink(peer, announcement))
+  }
+
+  #onLink(peer: number, { clientUrl, runtime }: Announcement): void {
+    this.#runtimes.set(peer, runtime)
+    this.#urls.learn(peer, whyNotAdvertised(clientUrl) === null ? clientUrl : '')
+    const { warning } = this.#runner.reconfiguration
+    if (warning !== null && warning !== this.#loggedWarning) this.#options.logger.warn({}, warning)
+    this.#loggedWarning = warning
+  }
+
+  submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
+    this.#runner.requests.submit(group, respond, requester)
+  }
+
+  read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void {
+    this.#runner.requests.read(group, mode, respond, min, requester)
+  }
+
+  openStream(): Stream | null {
+    return this.#runner.requests.openStream()
+  }
+
+  get notReady(): NotReady | null {
+    const { notReady, isClosing } = this.#runner.node
+    const text = notReady?.text ?? null
+    if (text !== this.#loggedReason && !isClosing) {
+      this.#loggedReason = text
+      this.#readinessLog.update(text)
+    }
+    return notReady
+  }
+
+  get id(): number | null {
+    return this.#runner.members === null ? null : this.#runner.id
+  }
+
+  get clusterId(): string | null {
+    return this.#runner.clusterId
+  }
+
+  get clientUrls(): readonly string[] {
+    return this.#urls.list(this.#runner.members)
+  }
+
+  get forWrites(): readonly number[] {
+    return this.#runner.cluster.forWrites
+  }
+
+  get isWideArea(): boolean {
+    return this.#runner.requests.isWideArea
+  }
+
+  get token(): string {
+    return this.#runner.requests.token
+  }
+
+  get ageMs(): number | null {
+    return this.#runner.requests.ageMs
+  }
+
+  broadcast(notice: Uint8Array): boolean {
+    return this.#runner.shared.notices.broadcast(notice)
+  }
+
+  onBroadcast(listener: BroadcastListener, onLoss: LossListener = () => {}): () => void {
+    const { notice, noticeLoss } = this.#runner.shared.listeners
+    const stops = [notice.add(listener), noticeLoss.add(onLoss)]
+    return () => {
+      for (const stop of stops) stop()
+    }
+  }
+
+  onTurn(listener: () => void): () => void {
+    return this.#runner.shared.listeners.turn.add(listener)
+  }
+
+  onOutage(listener: () => void): () => void {
+    return this.#runner.shared.listeners.outage.add(listener)
+  }
+
+  backup(): Promise<Backup> {
+    return this.#runner.backup(new Date().toISOString())
+  }
+
+  members(): Members {
+    const {
+      epoch = 0,
+      nextId = 0,
+      isReadOnly = false,
+      clusterVersion = MIN_CLUSTER_VERSION,
+      members = [],
+    } = this.#runner.members ?? {}
+    return {
+      epoch,
+      nextId,
+      leaving: this.#runner.isLeaving,
+      readOnly: isReadOnly,
+      clusterVersion,
+      members: members.map(({ id, address }) => ({
+        id,
+        address,
+        client: this.#urls.of(id),
+        up: this.#runner.cluster.isUp(id),
+      })),
+    }
+  }
+
+  async change(change: ChangeRequest, force: boolean): Promise<Members> {
+    await this.#runner.change(checkedChange(change, force), force)
+    return this.members()
+  }
+
+  setMemoryLimit(bytes: number | null): void {
+    if (bytes !== null && !(Number.isInteger(bytes) && bytes > 0)) {
+      throw new EpaxosError(ErrorCode.configuration, `invalid memory limit: must be a positive integer, got ${bytes}`)
+    }
+    this.#runner.shared.memoryLimit.setOwn(bytes)
+  }
+
+  metrics(): Metrics {
+    const certificateExpiresAtMs = this.security.tls?.expiresAtMs ?? null
+    const { metrics, requests } = this.#runner
+    return { ...metrics, ...requests.responses.metrics, ...this.budget.metrics, certificateExpiresAtMs }
+  }
+
+  status(): Status {
+    return { ...this.quickStatus(), stateHash: this.#stateHash }
+  }
+
+  /** An exception from the state machine must not hide the rest of the status or crash the server. */
+  get #stateHash(): string {
+    if (this.isMachineClosed) return ''
+    try {
+      return this.#runner.stateHash
+    } catch {
+      return ''
+    }
+  }
+
+  quickStatus(): QuickStatus {
+    const { cluster, durability, engine, server } = this.#options
+    const metrics = this.metrics()
+    const { members, clusterVersion } = this.members()
+    return {
+      id: this.id,
+      cluster,
+      clusterId: this.clusterId,
+      version: VERSION,
+      format: FORMAT_VERSION,
+      clusterVersion,
+      ready: this.notReady === null,
+      reason: this.notReady?.text ?? '',
+      replicas: members.map(({ id, client, up }) => ({ id, client, up })),
+      ...statusOf(metrics),
+      roundTripMs: metrics.roundTripMs,
+      durability,
+      engine,
+      server,
+      ...this.security.status,
+      warnings: this.#warningsOf(metrics),
+    }
+  }
+
+  #warningsOf({ nearlyFull, full, journalFull, memoryFull, lagging }: Metrics): string[] {
+    const isReadOnly = this.#runner.members?.isReadOnly === true
+    const refusesWrites = nearlyFull === 1 && full === 0
+    const { member } = this.#runner.node
+    const { memoryLimit } = this.#runner.shared
+    const changeWarning = this.#runner.reconfiguration.warning
+    const warnings = [...(member === null ? [] : stateWarnings(member)), ...this.security.warnings]
+    if (isReadOnly) warnings.push(READ_ONLY)
+    const runtimeOf = (id: number) => (id === this.id ? RUNTIME : this.#runtimes.get(id))
+    warnings.push(...(member?.time.warnings ?? []), ...runtimeWarnings(this.#runner.members, runtimeOf))
+    if (changeWarning !== null) warnings.push(changeWarning)
+    if (lagging === 1) warnings.push(LAGGING.text)
+    if (memoryLimit.warning !== null) warnings.push(memoryLimit.warning)
+    if (journalFull === 1) warnings.push(JOURNAL_FULL)
+    if (memoryFull === 1) warnings.push(MEMORY_FULL)
+    return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
+  }
+
+  /** Warns while some members support a newer version than the cluster uses. */
+  get #upgradeWarnings(): string[] {
+    const { members, upgrade } = this.#runner
+    // A cluster cannot upgrade before its bootstrap.
+    if (members === null || this.clusterId === null || isSameClusterVersion(upgrade.highest, members.clusterVersion))
+      return []
+    const lacking = upgrade.lacking.map(({ id, address }) => `replica ${id} (${address})`)
+    const todo =
+      lacking.length === 0
+        ? 'run `epaxos upgrade`, or wait for the automatic upgrade (by default after a day)'
+        : `first start the new version on ${lacking.join(', ')}`
+    const [current, highest] = [clusterVersionText(members.clusterVersion), clusterVersionText(upgrade.highest)]
+    return [`the cluster is at ${current} and can be upgraded to ${highest}: ${todo}`]
+  }
+}
