@@ -10,10 +10,10 @@ import {
 } from '../../../src/consensus/codec/client.ts'
 import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
 import { EpaxosError, ErrorCode } from '../../../src/core/base/errors.ts'
+import { urlOf } from '../../support/clusters/members.ts'
 import type { JsonStore } from '../workloads/workload-json.ts'
 import type { Host } from './host.ts'
 import { runtimeOf } from './runtime.ts'
-import { urlOf } from './servers.ts'
 import { streamCounter } from './stream-events.ts'
 
 /** The shipped client library on a simulated host, with a tap on its sockets. */

@@ -1,26 +1,21 @@
 import { Duplex } from 'node:stream'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { type Logger, SILENT } from '../../../src/consensus/node/base/logger.ts'
-import type { Requests } from '../../../src/consensus/node/base/requests.ts'
+import type { Requester, Requests, Respond } from '../../../src/consensus/node/base/requests.ts'
 import { Security } from '../../../src/consensus/node/base/security.ts'
-import { ClientUrls } from '../../../src/consensus/node/client-urls.ts'
-import { MIN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
+import { ReplicaService } from '../../../src/consensus/node/service.ts'
 import { Accounts } from '../../../src/server/auth/accounts.ts'
 import { RedisPort } from '../../../src/server/redis/server.ts'
 import { ClientWebSockets } from '../../../src/server/websocket/client-websockets.ts'
 import { localKeys } from '../../../src/store/requests.ts'
 import { Users } from '../../../src/store/users/users.ts'
+import { urlOf } from '../../support/clusters/members.ts'
 import { Violation } from '../checks/violation.ts'
 import type { Boot, ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'
 import { stream } from '../options.ts'
 import { runtimeOf } from './runtime.ts'
 import type { Wire } from './wire.ts'
-
-/** The URL at which the client library reaches the replica with this peer address. */
-export function urlOf(address: string): string {
-  return `ws://${address}/client`
-}
 
 /** What the servers need of a simulation, and of the run of their replica. */
 type ServedWorld = Pick<World, 'fail' | 'counters'> & { readonly options: { readonly seed: number } }
@@ -42,7 +37,7 @@ export class Servers {
   constructor(world: ServedWorld, run: ServedRun) {
     const { id, number, address } = run.boot
     const runtime = runtimeOf(run.process, stream(world.options.seed, `servers ${id} ${number}`))
-    const replica = standInFor(run, world)
+    const replica = new SimulatedService(run, world)
     const logger: Logger = {
       ...SILENT,
       error: (fields, message) => world.fail(new Violation('Failure', `${message}: ${JSON.stringify(fields)}`)),
@@ -129,86 +124,42 @@ function withoutUsers(machine: StateMachine): StateMachine {
   })
 }
 
-/** What the servers do not use: backups, changes of the members, and diagnostics. */
-type Unused = 'backup' | 'change' | 'status' | 'quickStatus' | 'instances' | 'metrics'
+/** The shipped service. Microtasks call it too, outside of any event of the process, which may have just ended. */
+class SimulatedService extends ReplicaService {
+  readonly #process: ServedRun['process']
+  readonly #counters: ServedWorld['counters']
 
-/**
- * Stands in for `Replica` towards the servers, on the runner of a simulated process. It has no users, even if the state
- * has some: passwords are hashed on other threads, which no seed controls.
- */
-function standInFor({ runner, process, machine, boot }: ServedRun, { counters }: ServedWorld): Requests {
-  const idOf = () => (runner.members === null ? null : runner.id)
-  const urls = new ClientUrls(idOf, urlOf(boot.address))
-  const requests: Omit<Requests, Unused> = {
-    security: new Security(null, SILENT),
-    machine: withoutUsers(machine),
-    clientUrl: urlOf(boot.address),
-    setMemoryLimit: (bytes) => runner.shared.memoryLimit.setOwn(bytes),
-    get id() {
-      return idOf()
-    },
-    get clusterId() {
-      return runner.clusterId
-    },
-    get clientUrls() {
-      for (const { id, address } of runner.members?.members ?? []) urls.learn(id, urlOf(address))
-      return urls.list(runner.members)
-    },
-    get notReady() {
-      return runner.notReady
-    },
-    get token() {
-      return runner.requests.token
-    },
-    get ageMs() {
-      return runner.requests.ageMs
-    },
-    get forWrites() {
-      return runner.cluster.forWrites
-    },
-    budget: runner.shared.memoryBudget,
-    maxAllowances: runner.shared.maxAllowances,
-    drain: runner.shared.drain,
-    // Microtasks call these, too. They run outside of any event of the process, which may have ended just before.
-    submit(group, respond, requester) {
-      const step = requester?.stream
-      if (typeof step === 'object' && step.number > step.after + 1)
-        counters.add('groups behind another of their connection')
-      process.run(() => runner.requests.submit(group, respond, requester))
-    },
-    read: (...request) => process.run(() => runner.requests.read(...request)),
-    get isWideArea() {
-      return runner.requests.isWideArea
-    },
-    openStream: () => runner.requests.openStream(),
-    members() {
-      const {
-        epoch = 0,
-        nextId = 0,
-        isReadOnly = false,
-        clusterVersion: level = MIN_CLUSTER_VERSION,
-        members = [],
-      } = runner.members ?? {}
-      const isUp = (id: number) => id === runner.id || runner.cluster.isUp(id)
-      const listed = members.map(({ id, address }) => ({ id, address, client: urls.of(id), up: isUp(id) }))
-      return { epoch, nextId, leaving: runner.isLeaving, readOnly: isReadOnly, clusterVersion: level, members: listed }
-    },
-    broadcast: (notice) => {
-      let isSent = false
-      process.run(() => {
-        isSent = runner.shared.notices.broadcast(notice)
-      })
-      return isSent
-    },
-    onBroadcast: (listener, onLoss) => {
-      const stops = [
-        runner.shared.listeners.notice.add(listener),
-        runner.shared.listeners.noticeLoss.add((from) => onLoss?.(from)),
-      ]
-      return () => stops.map((stop) => stop())
-    },
-    onTurn: (listener) => runner.shared.listeners.turn.add(listener),
-    onOutage: (listener) => runner.shared.listeners.outage.add(listener),
+  constructor({ runner, process, machine, boot }: ServedRun, { counters }: ServedWorld) {
+    super(runner, {
+      machine: withoutUsers(machine),
+      clientUrl: urlOf(boot.address),
+      cluster: runner.node.identity.cluster,
+      durability: 'fsync',
+      engine: 'wasm',
+      server: 'node',
+      security: new Security(null, SILENT),
+      logger: SILENT,
+    })
+    this.#process = process
+    this.#counters = counters
   }
-  return requests as Requests
+
+  override submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
+    const step = requester?.stream
+    if (typeof step === 'object' && step.number > step.after + 1)
+      this.#counters.add('groups behind another of their connection')
+    this.#process.run(() => super.submit(group, respond, requester))
+  }
+
+  override read(...request: Parameters<Requests['read']>): void {
+    this.#process.run(() => super.read(...request))
+  }
+
+  override broadcast(notice: Uint8Array): boolean {
+    let isSent = false
+    this.#process.run(() => {
+      isSent = super.broadcast(notice)
+    })
+    return isSent
+  }
 }

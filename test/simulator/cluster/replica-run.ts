@@ -11,7 +11,7 @@ import type { Journal } from '../../../src/consensus/storage/journal.ts'
 import { type ClusterVersion, supports } from '../../../src/core/protocol/cluster-version.ts'
 import type { Message } from '../../../src/core/protocol/messages.ts'
 import { MemoryTransport } from '../../../src/testing/memory/memory-links.ts'
-import { memberAddress } from '../../support/clusters/members.ts'
+import { memberAddress, urlOf } from '../../support/clusters/members.ts'
 import type { Random } from '../../support/random.ts'
 import { ReleaseWatch } from '../checks/release-watch.ts'
 import { Violation } from '../checks/violation.ts'
@@ -126,7 +126,7 @@ export class ReplicaRun {
       incarnation,
       // A foreign replica claims the address of the member that it impersonates.
       address: boot.kind === 'foreign' && newest === null ? memberAddress(id) : address,
-      clientUrl: '',
+      clientUrl: urlOf(address),
       known: boot.binary,
       autoUpgrade: options.upgrades?.never !== id,
     }

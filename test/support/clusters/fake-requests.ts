@@ -7,17 +7,18 @@ import { Drain } from '../../../src/consensus/node/base/drain.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
 import type { NotReady } from '../../../src/consensus/node/base/not-ready.ts'
-import type {
-  Backup,
-  ChangeRequest,
-  Instances,
-  Members,
-  QuickStatus,
-  ReadMode,
-  Respond,
-  Status,
+import {
+  type Backup,
+  type ChangeRequest,
+  type Instances,
+  type Members,
+  notReadyRefusal,
+  type QuickStatus,
+  type ReadMode,
+  type Requests,
+  type Respond,
+  type Status,
 } from '../../../src/consensus/node/base/requests.ts'
-import { notReadyRefusal, type Requests } from '../../../src/consensus/node/base/requests.ts'
 import { Security } from '../../../src/consensus/node/base/security.ts'
 import { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import { readU32 } from '../../../src/core/base/bytes.ts'

@@ -7,6 +7,11 @@ export function memberAddress(id: number): string {
   return `replica-${id}:7100`
 }
 
+/** The URL at which the client library reaches the replica with this peer address. */
+export function urlOf(address: string): string {
+  return `ws://${address}/client`
+}
+
 /** Returns epoch 0 with `count` members, at addresses that are never dialled; the same value for the same arguments. */
 export function members(count: number, fastCrashes?: number): Membership {
   const key = `${count} ${fastCrashes}`

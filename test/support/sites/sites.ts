@@ -13,11 +13,11 @@ import {
   withPausableCluster,
 } from '../../consensus/node/pausable-cluster.ts'
 import { runtimeOf } from '../../simulator/applications/runtime.ts'
-import { Servers, urlOf } from '../../simulator/applications/servers.ts'
+import { Servers } from '../../simulator/applications/servers.ts'
 import { Wire } from '../../simulator/applications/wire.ts'
 import { SimulatedProcess } from '../../simulator/cluster/process.ts'
 import { Counters } from '../../simulator/counters.ts'
-import { memberAddress } from '../clusters/members.ts'
+import { memberAddress, urlOf } from '../clusters/members.ts'
 import { Random } from '../random.ts'
 import { SiteConnection } from './site-connection.ts'
 

@@ -1,7 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Respond } from '../../../../src/consensus/node/base/requests.ts'
-import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
+import { type Respond, requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { localKeys } from '../../../../src/store/requests.ts'
