@@ -110,21 +110,22 @@ export class TimeHold implements TurnPart {
   }
 
   #release(nowMs: number): void {
-    const { time, clock } = this.#options
-    for (const { group, respond, submit, sinceMs } of this.#take()) {
+    for (const held of this.#take()) {
       try {
-        if (time.now() !== null) {
-          submit(group, sinceMs)
-          continue
-        }
-        // If the process was paused since the first of these requests, the time is being measured again.
-        this.#sinceMs ??= clock.now()
-        if (!this.#mayWait(nowMs)) throw unknownTime()
-        this.hold(group, respond, submit)
+        if (this.#options.time.now() === null) this.#holdAgain(held, nowMs)
+        else held.submit(held.group, held.sinceMs)
       } catch (error) {
-        respond(refusalBy(error))
+        held.respond(refusalBy(error))
       }
     }
+  }
+
+  /** If the process was paused after the release began at `nowMs`, the time is being measured again. */
+  #holdAgain(held: HeldRequest, nowMs: number): void {
+    this.#sinceMs ??= nowMs
+    if (!this.#mayWait(nowMs)) throw unknownTime()
+    this.#heldBytes += held.group.length + REQUEST_BYTES
+    this.#held.push(held)
   }
 
   #take(): HeldRequest[] {

@@ -33,6 +33,8 @@ function pausedDuringRelease() {
   }
   state.isKnown = true
   hold.poll(0)
+  hold.discount(state.nowMs)
+  hold.poll(state.nowMs)
   assert.equal(state.events, ['a'])
   return { hold, state }
 }
