@@ -31,6 +31,8 @@ export async function bundleProgram(root, folder) {
     dir: folder,
     format: 'cjs',
     generatedCode: 'es2015',
+    // When loaded with `require`, lmdb does not find its binary under a path that contains `#` or `%`.
+    dynamicImportInCjs: true,
     hoistTransitiveImports: false,
     // Otherwise other files would require main.js for what it imports, and loading any of them would run the command.
     manualChunks: (id, { getModuleInfo }) => (getModuleInfo(id).importers.includes(input) ? 'startup' : null),

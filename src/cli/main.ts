@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-import { DESCRIPTORS_TO_LOAD, descriptorLimit } from '../consensus/system/limits.ts'
+import { descriptorLimit, MIN_DESCRIPTORS } from '../consensus/system/limits.ts'
 import { printError } from './base/print-error.ts'
 import { catchSignals } from './base/stop.ts'
 
@@ -35,7 +35,7 @@ async function run(): Promise<void> {
 
 function reportScarcity(error: unknown): void {
   const [what = ''] = (error as Error).message.split('\n')
-  const isScarce = descriptors < DESCRIPTORS_TO_LOAD || SCARCE.has((error as NodeJS.ErrnoException).code ?? '')
+  const isScarce = descriptors < MIN_DESCRIPTORS || SCARCE.has((error as NodeJS.ErrnoException).code ?? '')
   if (!isScarce) throw error
   printError(`out of file descriptors or memory (ulimit -n is ${descriptors}; also check ulimit -v): ${what}`)
   process.exitCode = 2

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { makeDirectory } from '../../consensus/storage/files.ts'
+import { descriptorLimit, MIN_DESCRIPTORS } from '../../consensus/system/limits.ts'
 import { availableMemory } from '../../consensus/system/memory.ts'
 import { CommandError } from '../../core/base/errors.ts'
 import { ReplicaExit } from '../../server/outcomes.ts'
@@ -33,6 +34,9 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
   const secret = readSecret(given)
   const tls = tlsOf(common)
   const ca = caFor([], tls?.ca)
+  if (descriptorLimit() < MIN_DESCRIPTORS) {
+    throw configurationError(`too few file descriptors: ulimit -n must be at least ${MIN_DESCRIPTORS}`)
+  }
   await checkPorts(plan)
   makeDataDirectory(data)
 

@@ -1,8 +1,9 @@
+import { setImmediate as afterPendingEvents } from 'node:timers/promises'
 import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/addresses.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import { requestsOf, UPGRADE_AFTER_MS } from '../../consensus/node/base/requests.ts'
 import type { ReplicaOptions } from '../../consensus/node/options.ts'
-import { DESCRIPTORS_TO_LOAD, descriptorLimit, descriptorsForUnauthenticated } from '../../consensus/system/limits.ts'
+import { descriptorLimit, descriptorsForUnauthenticated, MIN_DESCRIPTORS } from '../../consensus/system/limits.ts'
 import { availableMemory } from '../../consensus/system/memory.ts'
 import { SecretFile } from '../../consensus/tls/secrets.ts'
 import { type Address, parseAddress } from '../../consensus/transport/links.ts'
@@ -24,6 +25,8 @@ import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
 /** Runs one replica with the key-value store until it is asked to stop or fails; resolves with the exit code. */
 export async function runReplica(given: ParsedInput<typeof description.flags>): Promise<number> {
+  // A signal that arrived while the program was loading ends the process here, before it has written anything.
+  await afterPendingEvents()
   const machine = new KeyValueStore()
   // The logical size includes large collections, and the allocated size falls only with compaction.
   if (given.settings.tuning) tuneV8(() => Math.max(machine.liveBytes, machine.allocatedBytes))
@@ -292,7 +295,7 @@ const MIN_CLIENTS = 8
 export function clientConnections(limit: number, replicas: number): number {
   const leftAt = (limit: number) => {
     const unauthenticated = 2 * descriptorsForUnauthenticated(MAX_UNAUTHENTICATED, limit)
-    return limit < DESCRIPTORS_TO_LOAD ? 0 : limit - OWN - PER_PEER * (replicas - 1) - unauthenticated
+    return limit < MIN_DESCRIPTORS ? 0 : limit - OWN - PER_PEER * (replicas - 1) - unauthenticated
   }
   if (leftAt(limit) >= MIN_CLIENTS) return leftAt(limit)
   let min = limit

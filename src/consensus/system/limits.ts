@@ -6,11 +6,8 @@ import { devNull } from 'node:os'
 /** With a lower limit, peers that connect at the same time would evict each other. */
 const MIN_UNAUTHENTICATED = 8
 
-/**
- * The file descriptors needed to load the program: Node.js 20 opens many modules at once. 88 were enough when this was
- * measured; with fewer, the errors are misleading.
- */
-export const DESCRIPTORS_TO_LOAD = 128
+/** No replica starts with fewer file descriptors. Running out of them at startup causes misleading errors. */
+export const MIN_DESCRIPTORS = 128
 
 /** The maximum number of open files and sockets. Finding it needs a free descriptor. */
 export function descriptorLimit(): number {

@@ -1,6 +1,6 @@
 /**
  * The candidate locations of a built HTML page: next to the running bundle or, when run from source, in `dist` after
- * `npm run build`. A CommonJS bundle has no `import.meta.url`, and therefore no pages.
+ * `npm run build`. An application's CommonJS bundle may have no `import.meta.url`, and therefore no pages.
  */
 export function builtPages(name: 'live' | 'playground'): URL[] {
   const here: string | undefined = import.meta.url

@@ -7,7 +7,7 @@ export interface Span {
   readonly end: number
 }
 
-/** The number of views that a {@link Views} keeps, as a power of two. */
+/** The bits of the index under which a view is kept. */
 const VIEW_BITS = 9
 
 /**

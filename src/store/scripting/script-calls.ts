@@ -96,7 +96,10 @@ export class ScriptCalls {
   }
 }
 
-/** Whether a key is in the first namespace of a script, or is its first key. Most scripts access nothing else. */
+/**
+ * Whether a key is in the first namespace of a script, or is the first key of a script without namespaces. Most scripts
+ * access nothing else. The key must have a valid length: other entries of `KEYS` are not in the footprint.
+ */
 function isPlainlyInScope({ namespaces, keys }: SentScript, key: Uint8Array): boolean {
   if (namespaces.length > 0) {
     hashNamespaceOf(key)

@@ -10,7 +10,6 @@ import { clientConnections } from '../../../src/cli/replica/run.ts'
 import { descriptorLimit, freeAddressSpace } from '../../../src/consensus/system/limits.ts'
 import { allReadyAt } from '../../live/cluster.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
-import { NODE_VERSION } from '../../support/nodes.ts'
 import { freePorts } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { cpuMs } from '../../support/running.ts'
@@ -65,12 +64,9 @@ test('too few descriptors are refused with 2 and a plain message, even if the bi
       assert.match(stderr, /ulimit -n/)
       assert.not.match(stderr, /\n {4}at /)
     }
-    // Node.js 22 and newer need more descriptors for their own start than these commands need to load.
-    for (const command of NODE_VERSION < 22 ? [['put', 'k', 'v'], ['cluster'], ['status']] : []) {
-      const { code, stderr } = await limited(`-n ${MIN_DESCRIPTORS}`, command).exited()
-      assert.is(code, 2, `${command}: ${stderr}`)
-      assert.match(stderr, /^epaxos: .*ulimit -n[^\n]*\n$/m)
-    }
+    const { code, stderr } = await limited('-n 56', ['cluster', '--data', folder]).exited()
+    assert.is(code, 2, stderr)
+    assert.match(stderr, /^epaxos: .*ulimit -n/)
   }))
 
 test('the number of clients follows from the limit, and the minimum limit is reported', () => {
