@@ -107,6 +107,7 @@ export class ReplicaService implements Requests {
     return this.#runner.requests.openStream()
   }
 
+  /** Also logs the reason if it has changed. */
   get notReady(): NotReady | null {
     const { notReady, isClosing } = this.#runner.node
     const text = notReady?.text ?? null

@@ -46,7 +46,7 @@ export type GroupResponse =
       readonly outcome: Outcome
       readonly code: ErrorCode
       readonly message: string
-      /** Present if the group was refused because of {@link Requests.notReady}. */
+      /** Present if the group was refused because of {@link Requests.notReady}, unless it is an empty stale read. */
       readonly notReady?: NotReady['kind']
       /**
        * Present if the outcome is unknown and this replica may still execute the group. Call it before the callback

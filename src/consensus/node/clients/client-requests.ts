@@ -73,7 +73,7 @@ interface Availability {
  *
  * 1. `Executor` executes an instance of this replica, and passes its results to `Proposer.executed`. For a read that
  * bypasses the log, the core reports that the state may be read, and `Reads` applies the commands.
- * 2. `Member` sends the responses in its turn, within the budget: `Responses.run`, `Reads.run`, `StaleReads.run`. If
+ * 2. `Turns` sends the responses in a turn, within the budget: `Responses.run`, `Reads.run`, `StaleReads.run`. If
  * the epoch ends first, its successor takes over the request.
  * 3. `ResponseMetrics` counts the response.
  * 4. The front end's `respond` encodes it. At the end of the turn (`Requests.onTurn`), the servers flush their output.
@@ -114,6 +114,7 @@ export class ClientRequests {
     return this.#serving !== null && this.#serving.core.peers.floorMs > 0
   }
 
+  /** Routes every request, including a write, which has the mode `log`. */
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
     const consistency = mode === 'ordered' || mode === 'local' ? 'linearizable' : mode
     const counted = this.responses.counted(respond)

@@ -544,6 +544,7 @@ export class Member implements ServingParts, LongCommandListener {
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
   close(): Promise<void> {
     this.#closing ??= this.#close()
+    // With no request in flight, the member has halted by now, and goes from `ended` to `closed`.
     this.state.on('close')
     return this.#closing
   }

@@ -53,7 +53,7 @@ export class Outages implements TurnPart {
   #contact: 'starting' | 'serving' | 'cut off' = 'starting'
   /** Since when the member has been unable to commit, in ms; infinity while it is able to. */
   #stuckSinceMs = Number.POSITIVE_INFINITY
-  /** How far the wall clock was ahead at the last activity, in ms. A suspension may stop only the monotonic clock. */
+  /** How far the wall clock was ahead at the last activity, in ms. A host that sleeps may stop only `now()`. */
   #aheadMs = Number.POSITIVE_INFINITY
   /** The probe that execution waits for; null if there is none. */
   #check: { readonly read: ReadOfAll; readonly probe: number } | null = null
