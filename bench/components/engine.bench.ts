@@ -9,6 +9,7 @@ import { minMs } from '../harness/mean.ts'
 import { type Run, runPart, type Step } from '../harness/part.ts'
 import { type Row, round, type Tables } from '../harness/result.ts'
 import { Dependencies, type EngineCase, type EngineWork, Order, REPLICAS } from './engine-work.ts'
+import { typedArrays } from './typed-arrays.ts'
 
 /** The reference searches everything in every call: more instances, or more keys in them, would take it minutes. */
 const MAX_FOR_REFERENCE = { instances: 1000, keys: 1e4 }
@@ -25,31 +26,35 @@ const cases = {
   ),
 }
 
-/** Both engines run these cases of `--brief`. The ratio depends mostly on the number of instances in flight. */
+/** All engines run these cases of `--brief`. The reference's time depends mostly on the number of instances in flight. */
 const briefCases = [10, 100, 1000].map((inFlight) => ({ keysPerInstance: 3, keys: 10 * inFlight, inFlight }))
 
 await runPart('engine', (run) => (run.brief ? measureRatios(run) : measureScaling(run)), [
   'Three replicas propose in turn, and write random keys. Times are the fastest samples of tinybench.',
-  'The reference is written for clarity: a ratio compares algorithms, not only WebAssembly with JavaScript.',
+  'The JavaScript engine (js, typed arrays) is the same code, translated: its ratio is the gain from WebAssembly.',
+  'The reference is a naive algorithm, written for clarity: its ratio mostly compares algorithms.',
 ])
 
 async function measureRatios({ smoke, brief }: Run): Promise<Tables> {
+  const inJavaScript = await typedArrays(smoke)
   const rows: Row[] = []
   for (const [job, Work] of Object.entries({ 'dependencies, per key': Dependencies, 'order, per edge': Order })) {
     for (const work of briefCases) {
       const wasm = timed(new Work(await loadEngine({ replicas: REPLICAS }), work), { smoke, brief })
+      const js = timed(new Work(inJavaScript(REPLICAS), work), { smoke, brief })
       const reference = timed(new Work(new ReferenceEngine(REPLICAS), work), { smoke, brief })
-      if (wasm.hash !== reference.hash) throw new Error(`${job}, ${work.inFlight} in flight: the engines disagree`)
-      const ratio = round(reference.ns / wasm.ns, 2)
-      rows.push({ job, ...work, wasmNs: round(wasm.ns), referenceNs: round(reference.ns), ratio })
+      if (js.hash !== wasm.hash || reference.hash !== wasm.hash) {
+        throw new Error(`${job}, ${work.inFlight} in flight: the engines disagree`)
+      }
+      const times = { wasmNs: round(wasm.ns), jsNs: round(js.ns), referenceNs: round(reference.ns) }
+      const ratios = { jsRatio: round(js.ns / wasm.ns, 2), referenceRatio: round(reference.ns / wasm.ns, 2) }
+      rows.push({ job, ...work, ...times, ...ratios })
     }
   }
   return { engines: rows }
 }
 
 async function measureScaling({ smoke, steps }: Run): Promise<Tables> {
-  // The compiler takes seconds to load, so a brief run does not import it.
-  const { typedArrays } = await import('./typed-arrays.ts')
   const inJavaScript = await typedArrays(smoke)
   const engines: Readonly<Record<string, () => Promise<Engine> | Engine>> = {
     wasm: () => loadEngine({ replicas: REPLICAS }),
