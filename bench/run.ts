@@ -8,7 +8,9 @@ import { spawnSync } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { hasPackages, installPackages } from '../test/support/npm.ts'
 import { COMPILER, canBuildLoad } from './comparisons/drivers/load.ts'
+import { APPLICATIONS } from './comparisons/drivers/redis.ts'
 import { isInstalled } from './comparisons/drivers/server.ts'
 import { BRIEF, PARTS, REPORTED } from './harness/catalog.ts'
 import { partFlags } from './harness/part.ts'
@@ -47,9 +49,12 @@ if (failed.length > 0) {
 function prepareToSave(): void {
   if (values.smoke || values.brief) fail('--save needs a run at full size, such as: npm run bench -- compare --save')
   if (process.env.BENCH_PROGRAM !== undefined) fail('cannot save the results of another build: unset BENCH_PROGRAM')
-  const missing = ['etcd', 'redis-server', 'ss'].filter((program) => !isInstalled(program))
+  const missing = ['redis-server', 'ss'].filter((program) => !isInstalled(program))
+  if (!versions().etcd?.startsWith('3.5.')) missing.push('etcd 3.5')
   if (!canBuildLoad()) missing.push(COMPILER.package)
   if (missing.length > 0) fail(`--save needs ${missing.join(', ')}: run .ci/install campaign, and use .ci/on-node`)
+  installPackages(APPLICATIONS)
+  if (!hasPackages(APPLICATIONS)) fail(`--save needs the packages of ${APPLICATIONS}`)
   for (const { part, versions } of savedResults()) {
     if (HEADLINE.every((name) => chosen.includes(name))) rmSync(join(RESULTS, `${part}.json`))
     else if (versions.commit !== process.env.BENCH_COMMIT) {

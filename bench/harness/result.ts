@@ -8,8 +8,11 @@ export const ROOT = join(import.meta.dirname, '../..')
 /** Where the results of the last full run are kept: one file per part. */
 export const RESULTS = join(ROOT, 'bench', 'results')
 
+/** The etcd of `.ci/install campaign`, which is newer than Debian 12's, or else the one on `PATH`. */
+export const ETCD = [join(ROOT, '.ci/tools/bin/etcd')].find(existsSync) ?? 'etcd'
+
 /** The parts from which the documents take their figures. */
-export const HEADLINE = ['regions', 'zones', 'loopback', 'density', 'traffic'] as const
+export const HEADLINE = ['regions', 'zones', 'loopback', 'jobs', 'density', 'traffic'] as const
 
 /** A measurement: the parameters, then the results. Column names include the units. */
 export type Row = Readonly<Record<string, string | number | null>>
@@ -48,7 +51,7 @@ export function machine(): PartResult['machine'] {
 
 export function versions(): PartResult['versions'] {
   const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
-  const etcd = /Version: (\S+)/.exec(`${spawnSync('etcd', ['--version']).stdout}`)?.[1]
+  const etcd = /Version: (\S+)/.exec(`${spawnSync(ETCD, ['--version']).stdout}`)?.[1]
   return { epaxos: version, commit: process.env.BENCH_COMMIT ?? commit(), node: process.versions.node, etcd }
 }
 

@@ -8,6 +8,7 @@ import { positionsOf } from '../../src/tools/planner/regions.ts'
 import { EtcdClient, etcd, etcdArgs, moveLeader } from '../comparisons/drivers/etcd.ts'
 import { endServers, type PeerSystem, pidsOf, startServers } from '../comparisons/drivers/server.ts'
 import { PROGRAM } from '../harness/replicas.ts'
+import { ETCD } from '../harness/result.ts'
 import { delayLinks, HOST } from './links.ts'
 
 const READY_LIMIT_MS = 60_000
@@ -76,7 +77,7 @@ export const SYSTEMS: Readonly<Record<'epaxos' | 'etcd', System>> = {
   },
   etcd: {
     needs: etcd.needs,
-    program: 'etcd',
+    program: ETCD,
     args: (site, { clients, peers, relays }, data) =>
       etcdArgs(site, { data, client: clients[site] as string, peer: peers[site] as string, members: relays }),
     settle: moveLeader,

@@ -15,6 +15,7 @@ export interface Comparison {
   readonly unit: string
   readonly epaxos: Figure
   readonly etcd: Figure
+  /** Whether the summary has this row, whichever system wins it. */
   readonly isInSummary: boolean
 }
 
@@ -24,24 +25,25 @@ const RATE = 'per second'
 /** A smaller ratio between two figures is within the noise of a run. */
 export const MARGIN = 1.1
 
-/**
- * The summary shows the members that are 1 ms apart at this many requests per second, and their writes at all rates.
- */
-const MAIN_RATE = 300
+/** Of the members that are 1 ms apart, those with other flags are published at this many requests per second. */
+const FLAGS_RATE = 300
+
+/** The summary shows the members that are 1 ms apart at this many writes per second. */
+const SUMMARY_RATE = 1000
 
 const STATISTICS = { p50Ms: 'median', p99Ms: 'p99' }
 const KEYS = { own: 'own keys', contended: 'a contended key' }
 
 const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
   regions({ latencies = [], ycsb = [], slow = [], pauses = [] }) {
-    const writes = (prefix: string, rows: readonly Row[]) =>
-      Object.entries(KEYS).flatMap(([keys, name]) => bySite(`${prefix} ${name}`, where(rows, { keys }), true))
+    const writes = (prefix: string, rows: readonly Row[], isInSummary = false) =>
+      Object.entries(KEYS).flatMap(([keys, name]) => bySite(`${prefix} ${name}`, where(rows, { keys }), isInSummary))
     const skewed = (workload: string) =>
       ['separate', 'shared'].flatMap((connections) =>
-        bySite(`YCSB ${workload}, ${connections} connections`, where(ycsb, { workload, connections }), false),
+        bySite(`YCSB ${workload}, ${connections} connections`, where(ycsb, { workload, connections })),
       )
     return [
-      ...writes('Writes of', latencies),
+      ...writes('Writes of', latencies, true),
       ...['A', 'B'].flatMap(skewed),
       ...writes(`${slow[0]?.slow} is slow:`, slow),
       compare(`${pauses[0]?.frozen} is frozen: pause of writes elsewhere`, pauses, 'pauseMs', 'ms', true),
@@ -54,56 +56,72 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
       const requests =
         readsPercent === 0 ? 'writes/s' : `requests/s with ${readsPercent} % ${reads === 'local' ? 'local ' : ''}reads`
       const what = `1 ms apart, ${numberText(Number(rate))} ${requests}`
-      const isMain = rate === MAIN_RATE
-      if (flags !== '') return isMain ? [compare(`${what}, \`${flags}\`, median`, rows, 'p50Ms', 'ms', false)] : []
+      if (flags !== '')
+        return rate === FLAGS_RATE ? [compare(`${what}, \`${flags}\`, median`, rows, 'p50Ms', 'ms')] : []
       const members = rows.flatMap((row) => [0, 1, 2].map((id) => ({ ...row, cpu: row[`cpu${id}Percent`] ?? null })))
       return [
-        compare(`${what}, median`, rows, 'p50Ms', 'ms', isMain || readsPercent === 0),
-        compare(`${what}, p99`, rows, 'p99Ms', 'ms', false),
-        compare(`${what}, CPU of each member`, members, 'cpu', '%', isMain && readsPercent === 0),
+        compare(`${what}, median`, rows, 'p50Ms', 'ms', rate === SUMMARY_RATE && readsPercent === 0),
+        compare(`${what}, p99`, rows, 'p99Ms', 'ms'),
+        compare(`${what}, CPU of each member`, members, 'cpu', '%'),
       ]
     }),
-    ...eventComparisons(events),
+    ...where(events, { system: 'epaxos' }).map(({ event = null, rate }) =>
+      compare(`1 ms apart, ${rate} requests/s, p99: ${event}`, where(events, { event }), 'p99Ms', 'ms'),
+    ),
   ],
   loopback({ loads = [] }) {
-    const rate = (what: string, about: Row, isInSummary: boolean) =>
+    const rate = (what: string, about: Row, isInSummary = false) =>
       compare(`${what} on loopback`, where(loads, about), 'commandsPerSecond', RATE, isInSummary)
     return [
-      compare('Durable writes on loopback at low load, median', where(loads, { load: 'low' }), 'p50Ms', 'ms', true),
+      compare('Durable writes on loopback at low load, median', where(loads, { load: 'low' }), 'p50Ms', 'ms'),
       rate('Unbatched durable writes', { load: 'unbatched' }, true),
-      rate('Batched durable writes', { load: 'batched', work: 'writes' }, true),
-      rate('Batched linearizable reads', { load: 'batched', work: 'reads' }, false),
+      rate('Batched durable writes', { load: 'batched', work: 'writes' }),
+      rate('Batched linearizable reads', { load: 'batched', work: 'reads' }),
     ]
   },
   density({ memory = [] }) {
     const perByte = `memory per byte, with ${memory[0]?.dataMb} MB of data`
     return [
-      compare('Anonymous memory of an empty member', memory, 'emptyMb', 'MB', true),
-      compare(`Anonymous ${perByte}`, memory, 'anonymousPerByte', 'bytes', true),
-      compare(`Resident ${perByte}`, memory, 'residentPerByte', 'bytes', false),
+      compare('Anonymous memory of an empty member', memory, 'emptyMb', 'MB'),
+      compare(`Anonymous ${perByte}`, memory, 'anonymousPerByte', 'bytes'),
+      compare(`Resident ${perByte}`, memory, 'residentPerByte', 'bytes'),
     ]
   },
   traffic: ({ traffic = [] }) =>
     [3, 5].flatMap((sites) => {
       const rows = where(traffic, { sites })
       return [
-        compare(`Idle traffic between ${sites} regions`, rows, 'idleMbPerHour', 'MB per hour', sites === 3),
-        compare(`Traffic per small write between ${sites} regions`, rows, 'bytesPerWrite', 'bytes', false),
+        compare(`Idle traffic between ${sites} regions`, rows, 'idleMbPerHour', 'MB per hour'),
+        compare(`Traffic per small write between ${sites} regions`, rows, 'bytesPerWrite', 'bytes'),
       ]
     }),
 }
 
-/** Returns the comparisons of a headline part, and none for any other. */
+/** Returns the comparisons of a headline part that measures etcd, and none for any other. */
 export function comparisonsOf({ part, tables }: PartResult): Comparison[] {
   return BY_PART[part]?.(tables) ?? []
 }
 
+/** Returns the main comparisons of a part, and the one that etcd wins by the largest factor. */
+export function summaryOf(result: PartResult): Comparison[] {
+  const comparisons = comparisonsOf(result)
+  const [worst] = comparisons.filter(etcdWins).sort((a, b) => leadOfEtcd(b) - leadOfEtcd(a))
+  return comparisons.filter((comparison) => comparison.isInSummary || comparison === worst)
+}
+
 /** Whether etcd had fewer failures, or is better by more than {@link MARGIN} at any site. */
-export function etcdWins({ unit, epaxos, etcd }: Comparison): boolean {
-  return etcd.values.some((theirs, site) => {
+export function etcdWins(comparison: Comparison): boolean {
+  return leadOfEtcd(comparison) > MARGIN
+}
+
+/** Returns the largest factor by which etcd is better at a site. Fewer failures outweigh any factor. */
+function leadOfEtcd({ unit, epaxos, etcd }: Comparison): number {
+  const factors = etcd.values.map((theirs, site) => {
+    if (epaxos.failed > etcd.failed) return Number.MAX_VALUE
     const ours = epaxos.values[site] as number
-    return epaxos.failed > etcd.failed || (unit === RATE ? theirs / ours : ours / theirs) > MARGIN
+    return unit === RATE ? theirs / ours : ours / theirs
   })
+  return Math.max(0, ...factors)
 }
 
 /** Formats a comparison as the row of a table. */
@@ -122,26 +140,14 @@ export function where(rows: readonly Row[], values: Row): Row[] {
   return rows.filter((row) => Object.entries(values).every(([column, value]) => row[column] === value))
 }
 
-function eventComparisons(events: readonly Row[]): Comparison[] {
-  const what = `1 ms apart, ${events[0]?.rate} requests/s`
-  const byTail = events.toSorted((a, b) => Number(b.p99Ms) - Number(a.p99Ms))
-  const worst = ['epaxos', 'etcd'].flatMap((system) => where(byTail, { system }).slice(0, 1))
-  return [
-    compare(`${what}, worst p99 of start, checkpoint, scrape and lull`, worst, 'p99Ms', 'ms', true),
-    ...where(events, { system: 'epaxos' }).map(({ event = null }) =>
-      compare(`${what}, p99: ${event}`, where(events, { event }), 'p99Ms', 'ms', false),
-    ),
-  ]
-}
-
-function bySite(what: string, rows: readonly Row[], isMedianInSummary: boolean): Comparison[] {
+function bySite(what: string, rows: readonly Row[], isMedianInSummary = false): Comparison[] {
   const sites = [...new Set(rows.map(({ site }) => site))].join(' / ')
   return Object.entries(STATISTICS).map(([column, name]) =>
     compare(`${what}, ${name} in ${sites}`, rows, column, 'ms', isMedianInSummary && column === 'p50Ms'),
   )
 }
 
-function compare(what: string, rows: readonly Row[], column: string, unit: string, isInSummary: boolean): Comparison {
+function compare(what: string, rows: readonly Row[], column: string, unit: string, isInSummary = false): Comparison {
   const figureOf = (system: string): Figure => {
     const own = where(rows, { system })
     const failed = own.reduce((sum, row) => sum + Number(row.failed ?? 0), 0)

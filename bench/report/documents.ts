@@ -3,12 +3,10 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { HEADLINE, type PartResult, ROOT, type Row } from '../harness/result.ts'
 import { CHART_STYLE } from './chart.ts'
-import { comparisonsOf, etcdWins, MARGIN, numberText, rowOf, where } from './comparisons.ts'
+import { comparisonsOf, etcdWins, MARGIN, numberText, rowOf, summaryOf, where } from './comparisons.ts'
 import { drawRegions } from './regions-chart.ts'
 import { sectionOf } from './sections.ts'
 
-const BEGIN = '<!-- results -->'
-const END = '<!-- end of results -->'
 const LINE = 120
 
 /**
@@ -26,7 +24,7 @@ export function documentsOf(results: readonly PartResult[]): Map<string, string>
   }
   const headline = HEADLINE.map(resultOf)
   const comparisons = headline.flatMap(comparisonsOf)
-  const summary = table(comparisons.filter(({ isInSummary }) => isInSummary).map(rowOf))
+  const summary = table(headline.flatMap(summaryOf).map(rowOf))
   const origin = originOf(resultOf('regions'))
   const source = (docs: string) =>
     wrapped(`${origin} [Performance](${docs}performance.md#results) has all figures and their workloads.`)
@@ -39,14 +37,24 @@ export function documentsOf(results: readonly PartResult[]): Map<string, string>
       table(comparisons.filter(etcdWins).map(rowOf)),
       source(''),
     ],
-    'docs/redis.md': [redisTable(resultOf('loopback')), wrapped(origin)],
+    'docs/redis.md': [redisTable(resultOf('loopback')), jobsTable(resultOf('jobs')), wrapped(origin)],
   }
   const drawing = drawRegions(resultOf('regions').tables, `Emulated links, commit ${commits[0]}`)
   const chart = drawing.replace('>', ` width="750"><style>${CHART_STYLE}</style>`)
-  return new Map([
-    ...Object.entries(blocks).map(([path, parts]) => [path, withResults(path, parts.join('\n\n'))] as const),
-    ['bench/results/latency.svg', `${chart}\n`],
-  ])
+  const documents = new Map([['bench/results/latency.svg', `${chart}\n`]])
+  const fill = (path: string, marker: string, text: string) => {
+    const page = documents.get(path) ?? readFileSync(join(ROOT, path), 'utf8')
+    const [begin, end] = [`<!-- ${marker} -->`, `<!-- end of ${marker} -->`]
+    const [from, to] = [page.indexOf(begin), page.indexOf(end)]
+    if (from < 0 || to < from) throw new Error(`${path} lacks the result markers ${begin} and ${end}`)
+    documents.set(path, page.slice(0, from + begin.length) + text + page.slice(to))
+  }
+  for (const [path, parts] of Object.entries(blocks)) fill(path, 'results', `\n\n${parts.join('\n\n')}\n\n`)
+  const cpu = jobFigures(resultOf('jobs'), 'cpuMicrosPerJob')
+  const rate = jobFigures(resultOf('jobs'), 'completedPerSecond')
+  fill('README.md', 'job CPU', `${numberText(cpu.ours / cpu.theirs)}×`)
+  fill('README.md', 'job rate', `${numberText(rate.theirs / rate.ours)}×`)
+  return documents
 }
 
 function originOf({ startedAt, machine, versions }: PartResult): string {
@@ -58,7 +66,8 @@ function originOf({ startedAt, machine, versions }: PartResult): string {
 
 function detailsOf(result: PartResult): string[] {
   const notes = result.notes.map((note) => wrapped(`- ${note}`, '  '))
-  return [`### ${sectionOf(result).title}`, table(comparisonsOf(result).map(rowOf)), notes.join('\n')]
+  const figures = result.part === 'jobs' ? jobsTable(result) : table(comparisonsOf(result).map(rowOf))
+  return [`### ${sectionOf(result).title}`, figures, notes.join('\n')]
 }
 
 function redisTable({ tables: { sets = [] } }: PartResult): string {
@@ -69,6 +78,25 @@ function redisTable({ tables: { sets = [] } }: PartResult): string {
       return { '`SET`s of 8 bytes per second': load, epaxos: rate('epaxos'), 'Redis with `WAIT 1`': rate('redis') }
     }),
   )
+}
+
+function jobsTable(result: PartResult): string {
+  const names = {
+    addedPerSecond: 'added per second',
+    completedPerSecond: 'completed per second, by one worker',
+    cpuMicrosPerJob: 'µs of CPU time per job, on all three servers',
+  }
+  return table(
+    Object.entries(names).map(([column, name]) => {
+      const { ours, theirs } = jobFigures(result, column)
+      return { 'BullMQ jobs': name, epaxos: numberText(ours), 'Redis without `WAIT`': numberText(theirs) }
+    }),
+  )
+}
+
+function jobFigures({ tables: { jobs = [] } }: PartResult, column: string): { ours: number; theirs: number } {
+  const figureOf = (system: string) => Number(where(jobs, { system })[0]?.[column])
+  return { ours: figureOf('epaxos'), theirs: figureOf('redis') }
 }
 
 function table(rows: readonly Row[]): string {
@@ -83,11 +111,4 @@ function wrapped(text: string, indent = ''): string {
     const last = lines.length - lines.lastIndexOf('\n') - 1
     return lines + (last + 1 + word.length > LINE ? `\n${indent}` : ' ') + word
   })
-}
-
-function withResults(path: string, text: string): string {
-  const page = readFileSync(join(ROOT, path), 'utf8')
-  const [begin, end] = [page.indexOf(BEGIN), page.indexOf(END)]
-  if (begin < 0 || end < begin) throw new Error(`${path} lacks the result markers ${BEGIN} and ${END}`)
-  return `${page.slice(0, begin + BEGIN.length)}\n\n${text}\n\n${page.slice(end)}`
 }

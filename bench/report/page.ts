@@ -1,6 +1,6 @@
 import type { PartResult, Row } from '../harness/result.ts'
 import { CHART_STYLE, drawChart, escaped, shown } from './chart.ts'
-import { comparisonsOf, rowOf } from './comparisons.ts'
+import { rowOf, summaryOf } from './comparisons.ts'
 import { inOrder, sectionOf } from './sections.ts'
 
 const STYLE = `${CHART_STYLE}
@@ -38,14 +38,11 @@ ${inOrder(results).map(sectionHtml).join('\n')}
 }
 
 function summaryHtml(results: readonly PartResult[]): string {
-  const rows = inOrder(results)
-    .flatMap(comparisonsOf)
-    .filter(({ isInSummary }) => isInSummary)
-    .map(rowOf)
+  const rows = inOrder(results).flatMap(summaryOf).map(rowOf)
   if (rows.length === 0) return ''
   return `<section id="summary">
 <h2>Summary</h2>
-<p>Clusters of three members, beside etcd. The sections below describe each workload and the build.</p>
+<p>The main figures beside etcd, and the worst losses. The sections below describe each workload and the build.</p>
 ${tableHtml('headlineFigures', rows)}
 </section>`
 }

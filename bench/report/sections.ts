@@ -21,6 +21,7 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
   }),
   zones: () => ({ title: 'Three zones', text: 'Members that are 1 ms apart, at fixed rates.', charts: [] }),
   loopback: () => ({ title: 'One machine', text: 'Latency and throughput without a network.', charts: [] }),
+  jobs: () => ({ title: 'Jobs of a queue', text: 'BullMQ on three servers, beside Redis.', charts: [] }),
   density: () => ({ title: 'Memory per byte of data', text: 'The memory of one member of three.', charts: [] }),
   traffic: () => ({ title: 'Traffic between regions', text: 'What all members send to each other.', charts: [] }),
   cluster: ({ cases = [], rates = [], conflicts = [] }) => ({

@@ -2,8 +2,8 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { ROOT, savedResults } from '../../bench/harness/result.ts'
-import { type Comparison, comparisonsOf, etcdWins, rowOf } from '../../bench/report/comparisons.ts'
+import { type PartResult, ROOT, savedResults } from '../../bench/harness/result.ts'
+import { type Comparison, comparisonsOf, etcdWins, rowOf, summaryOf } from '../../bench/report/comparisons.ts'
 import { documentsOf } from '../../bench/report/documents.ts'
 import { reportPage } from '../../bench/report/page.ts'
 import { throws } from '../support/throws.ts'
@@ -29,6 +29,27 @@ test('results of several commits, or without a headline part, are not published'
   const mixed = results.map((result) => ({ ...result, versions: { ...result.versions, commit: result.part } }))
   throws(() => documentsOf(mixed), /must be of one commit/)
   throws(() => documentsOf(results.filter(({ part }) => part !== 'traffic')), /result of traffic not found/)
+})
+
+test('the summary has at most ten rows, and the worst loss of a part is one of them', () => {
+  assert.ok(results.flatMap(summaryOf).length <= 10)
+  const unitsFor = (emptyMb: number, anonymousPerByte: number) => {
+    const memory = [
+      { system: 'epaxos', emptyMb, anonymousPerByte, residentPerByte: 1 },
+      { system: 'etcd', emptyMb: 1, anonymousPerByte: 1, residentPerByte: 1 },
+    ]
+    return summaryOf({ ...(results[0] as PartResult), part: 'density', tables: { memory } }).map(({ unit }) => unit)
+  }
+  assert.equal([unitsFor(3, 2), unitsFor(2, 3), unitsFor(1, 1)], [['MB'], ['bytes'], []])
+})
+
+test('the README takes the price of a job from the results', () => {
+  const jobs = [
+    { system: 'epaxos', completedPerSecond: 10, cpuMicrosPerJob: 700 },
+    { system: 'redis', completedPerSecond: 300, cpuMicrosPerJob: 10 },
+  ]
+  const changed = results.map((result) => (result.part === 'jobs' ? { ...result, tables: { jobs } } : result))
+  assert.match(documentsOf(changed).get('README.md') as string, /job CPU -->70×<.*job rate -->30×</s)
 })
 
 test('the report begins with a summary', () => {

@@ -66,6 +66,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     loads: ['system', 'load', 'work', ...RATE],
     sets: ['system', 'clients', 'pipeline', ...RATE, 'cpuMicrosPerCommand'],
   },
+  jobs: { jobs: ['system', 'addedPerSecond', 'completedPerSecond', 'cpuMicrosPerJob'] },
   zones: {
     loads: ['system', 'flags', 'readsPercent', 'rate', 'reads', ...ZONE_FIGURES],
     events: ['system', 'event', 'rate', ...ZONE_FIGURES],
@@ -105,6 +106,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
 /** What a part needs besides Node and Linux. */
 const REQUIREMENTS: Readonly<Record<string, readonly string[]>> = {
   loopback: ['go', 'etcd'],
+  jobs: ['packages of test/server/redis/applications'],
   zones: ['go', 'etcd'],
   rates: ['go', 'etcd'],
   expiry: ['faketime'],
@@ -113,10 +115,10 @@ const REQUIREMENTS: Readonly<Record<string, readonly string[]>> = {
 }
 const testOf = (part: string) => requiring(test, ...(REQUIREMENTS[part] ?? []))
 
-test('the default run measures both engines, the codec, both journals and a cluster, with only Node', async () => {
+test('the default run measures the engines, the codec, both journals and a cluster, with only Node', async () => {
   const { code, stdout, stderr } = await new Cli(['--smoke'], { env: { PATH: '' } }, RUN).exited()
   assert.is(code, 0, stderr)
-  assert.match(stdout, /wasmNs.*referenceNs.*PreAccept.*'lmdb'.*'file'.*'saturation'/s)
+  assert.match(stdout, /jsRatio.*referenceRatio.*PreAccept.*'lmdb'.*'file'.*'saturation'/s)
 })
 
 // The parts are found on disk, so a new one is run without being listed here.
@@ -137,7 +139,7 @@ for (const part of REPORTED) {
     const tables = expected[part]
     assert.ok(tables, `the columns of ${part} are not listed`)
     // These parts saturate cold replicas and stop at the first error, so a busy machine must not cause timeouts.
-    const env = ['redis', 'loopback'].includes(part) ? { EPAXOS_REQUEST_TIMEOUT_MS: '30000' } : {}
+    const env = ['redis', 'loopback', 'jobs'].includes(part) ? { EPAXOS_REQUEST_TIMEOUT_MS: '30000' } : {}
     const { code, stdout, stderr } = await new Cli([part, '--smoke', '--json'], { env }, RUN).exited()
     assert.is(code, 0, stderr)
     const [line = '', ...more] = stdout.trimEnd().split('\n')

@@ -1,6 +1,7 @@
 import { type ClientHttp2Session, connect } from 'node:http2'
 import { join } from 'node:path'
 import { freePortRange } from '../../../src/cli/base/ports.ts'
+import { ETCD } from '../../harness/result.ts'
 import {
   type Client,
   endServers,
@@ -26,7 +27,7 @@ const MAINTENANCE_MS = 5000
 
 /** etcd, accessed over gRPC. Its puts are always durable on a majority. */
 export const etcd: PeerSystem = {
-  needs: { program: 'etcd', package: 'etcd-server' },
+  needs: { program: ETCD, package: 'etcd-server' },
   durabilities: ['fsync'],
   work: ['writes', 'reads'],
   async start(folder) {
@@ -34,7 +35,7 @@ export const etcd: PeerSystem = {
     const at = IDS.map((id) => `127.0.0.1:${port + id}`)
     const members = IDS.map((id) => `127.0.0.1:${port + IDS.length + id}`)
     const servers = startServers(
-      'etcd',
+      ETCD,
       at.map((client, id) =>
         etcdArgs(id, { data: join(folder, String(id)), client, peer: members[id] as string, members }),
       ),

@@ -41,6 +41,9 @@ export const redis: PeerSystem = {
   },
 }
 
+/** The directory whose packages include BullMQ. */
+export const APPLICATIONS = 'test/server/redis/applications'
+
 /** Three RESP servers that persist every write to disk. */
 export interface RedisServers {
   /** Clients are assigned to these ports round-robin. */
