@@ -14,6 +14,9 @@ import { typedArrays } from './typed-arrays.ts'
 /** The reference searches everything in every call: more instances, or more keys in them, would take it minutes. */
 const MAX_FOR_REFERENCE = { instances: 1000, keys: 1e4 }
 
+/** The JavaScript translation is slow until V8 has optimized it, which would overstate the gain from WebAssembly. */
+const WARMUP_MS = 500
+
 const sizes = [1e2, 1e3, 1e4, 1e5, 1e6]
 const cases = {
   dependencies: [
@@ -26,12 +29,12 @@ const cases = {
   ),
 }
 
-/** All engines run these cases of `--brief`. The reference's time depends mostly on the number of instances in flight. */
+/** All engines run these cases of `--brief`. The reference's time grows with the number of instances in flight. */
 const briefCases = [10, 100, 1000].map((inFlight) => ({ keysPerInstance: 3, keys: 10 * inFlight, inFlight }))
 
 await runPart('engine', (run) => (run.brief ? measureRatios(run) : measureScaling(run)), [
   'Three replicas propose in turn, and write random keys. Times are the fastest samples of tinybench.',
-  'The JavaScript engine (js, typed arrays) is the same code, translated: its ratio is the gain from WebAssembly.',
+  'JavaScript (js, typed arrays) runs a translation of the engine: its ratio is the gain from WebAssembly.',
   'The reference is a naive algorithm, written for clarity: its ratio mostly compares algorithms.',
 ])
 
@@ -77,7 +80,7 @@ async function measureScaling({ smoke, steps }: Run): Promise<Tables> {
           if (hash !== expectedHash) throw new Error(`${name}: results differ from those of the first engine`)
           tables[job].push(rowOf(job, engine, work, ns))
         }
-        planned.push({ name, seconds: work.inFlight < 1e5 ? 0.7 : work.inFlight / 5e4, run })
+        planned.push({ name, seconds: work.inFlight < 1e5 ? 1.1 : work.inFlight / 5e4, run })
       }
     }
   }
@@ -100,6 +103,7 @@ function timed(work: EngineWork, size: { smoke: boolean; brief?: boolean }): { n
     work.sample()
     first ??= work.hash
   }
-  const ms = minMs(sample, { ...size, beforeEach: () => work.before(), afterEach: () => work.after() })
+  const hooks = { beforeEach: () => work.before(), afterEach: () => work.after() }
+  const ms = minMs(sample, { ...size, ...hooks, warmupMs: WARMUP_MS })
   return { ns: (ms * 1e6) / work.unitsPerSample, hash: first ?? 0 }
 }

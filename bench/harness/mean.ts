@@ -3,6 +3,7 @@ import { Bench, type FnOptions, type Statistics } from 'tinybench'
 interface Options extends Pick<FnOptions, 'beforeEach' | 'afterEach'> {
   readonly smoke: boolean
   readonly brief?: boolean
+  readonly warmupMs?: number
 }
 
 /**
@@ -21,10 +22,10 @@ export function minMs(call: () => void, options: Options): number {
   return latencyOf(call, options).min
 }
 
-function latencyOf(call: () => void, { smoke, brief, ...hooks }: Options): Statistics {
+function latencyOf(call: () => void, { smoke, brief, warmupMs = 100, ...hooks }: Options): Statistics {
   const bench = new Bench({
     time: smoke ? 2 : brief ? 100 : 300,
-    warmupTime: smoke ? 0 : 100,
+    warmupTime: smoke ? 0 : warmupMs,
     iterations: 3,
     warmupIterations: 1,
     throws: true,
