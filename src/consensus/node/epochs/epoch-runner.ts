@@ -172,7 +172,7 @@ export class EpochRunner {
 
   /** See `Requests.backup`. `takenAt`: now, in ISO 8601. */
   async backup(takenAt: string): Promise<Backup> {
-    this.node.assertReady()
+    if (this.notReady !== null) throw new EpaxosError(ErrorCode.notReady, this.notReady.text)
     return await this.member.backup(takenAt)
   }
 

@@ -55,11 +55,15 @@ export class JoinProcess {
 
   /** Loads the checkpoint of a member, and then replicates from that member. */
   async learn(reader: CheckpointReader): Promise<void> {
-    const { logger } = this.#options
+    const { machine, sessionLimits, send, clock, logger, failed } = this.#options
     this.reset()
     this.#state = await LearnerState.load(reader, {
-      ...this.#options,
+      machine,
+      send,
+      clock,
+      failed,
       throwIfAborted: () => this.#assertRunning(),
+      ...(sessionLimits === undefined ? {} : { sessionLimits }),
       ended: (end) => this.#enter(end, reader.header.id),
       lost: () => {
         this.#state = null

@@ -58,7 +58,8 @@ test('a footprint that is too large is cut, and everything touches every key', (
 })
 
 test('a dependency is a conflict only if one of the two instances writes a key that the other accesses', () => {
-  const options = { machine: {}, engine: { replicas: 6 }, clock: { now: () => 1 } }
+  const observers = new InstanceObservers({ member: null })
+  const options = { machine: {}, engine: { replicas: 6 }, clock: { now: () => 1 }, observers }
   const core = { executed: { has: () => true }, instance: () => undefined }
   const recorder = new Recorder({ options, core, time: { now: () => 1 } } as unknown as Recorded)
   const propose = (row: number, written: string, read: string, commands = new Uint8Array(64)) => {
