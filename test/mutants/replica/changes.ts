@@ -210,7 +210,7 @@ export const CHANGES: readonly Mutant[] = [
       {
         file: 'consensus/node/epochs/follow-epoch.ts',
         from: 'node.identity !== identity || node.beginning !== beginning',
-        to: 'options.isClosing()',
+        to: 'node.isClosing',
       },
     ],
     detector: { by: 'story', story: TWICE },
