@@ -40,8 +40,8 @@ test('every command has a call that succeeds, and those that may cost more do', 
       if (roundTrips > MAX_ROUND_TRIPS) costly.push(name)
       if (name === 'script|flush') await connection.pipeline(SETUP)
     }
-    // INFO and CONFIG GET read metrics, which a simulated replica lacks. The others have no reply but an error.
-    assert.equal(failing, [...ALWAYS_FAIL, 'script|kill', 'info', 'monitor', 'shutdown', 'config|get'])
+    // These have no reply but an error.
+    assert.equal(failing, [...ALWAYS_FAIL, 'script|kill', 'monitor', 'shutdown'])
     assert.equal(costly.sort(), [...BY_DESIGN.keys()].sort())
   }))
 
