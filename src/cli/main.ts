@@ -24,7 +24,9 @@ const exitBeforeStart = EXIT_BEFORE_START.get(name)
 if (exitBeforeStart !== undefined) catchSignals(exitBeforeStart, name === 'replica')
 const descriptors = descriptorLimit()
 // A command whose event loop runs empty before it has returned must not appear to have succeeded.
-process.exitCode = 1
+process.once('beforeExit', () => {
+  process.exitCode ??= 1
+})
 run().catch(reportScarcity)
 
 async function run(): Promise<void> {
