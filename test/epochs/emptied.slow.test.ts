@@ -15,7 +15,7 @@ test('waits to be added at its address, also a second time, and does not vote be
     await world.run(500)
     lost.crash()
     const back = emptied(world, lost, 2)
-    const asked = new RegExp(`lists this replica as member ${id}, .*run \`epaxos members replace ${id}\``)
+    const asked = new RegExp(`lists this replica as member ${id}, .*run \`epaxos members replace ${id} --url ws:`)
     await reached(
       world,
       () => asked.test(back.runner?.notReady?.text ?? ''),
