@@ -16,7 +16,7 @@ export const REFUSAL_MS = 5000
 const REQUEST_BYTES = 256
 
 interface TimeHoldOptions extends Pick<PartOptions, 'machine' | 'clock' | 'notReady' | 'arm' | 'requestTimeoutMs'> {
-  readonly time: Pick<AgreedTime, 'now' | 'isBeingMeasured'>
+  readonly time: Pick<AgreedTime, 'now' | 'isBeingMeasured' | 'knownUntilMs'>
 }
 
 /** Submits a request that was held. Its timeout counts from `sinceMs`. */
@@ -41,6 +41,8 @@ interface HeldRequest {
  * known.
  */
 export class TimeHold implements TurnPart {
+  /** Whether a request has found the time unknown, so turns must call this part. */
+  hasWork = false
   /** The memory that the held requests take, in bytes; 0 if none is held. */
   #heldBytes = 0
   readonly #options: TimeHoldOptions
@@ -61,9 +63,14 @@ export class TimeHold implements TurnPart {
     }
     const nowMs = clock.now()
     if (nowMs >= (this.#sinceMs ?? nowMs) + REFUSAL_MS || !this.#asksForTime(group)) return false
-    this.#sinceMs ??= nowMs
+    this.#beginWait(nowMs)
     if (this.#mayWait(nowMs)) return true
     throw unknownTime()
+  }
+
+  #beginWait(nowMs: number): void {
+    this.#sinceMs ??= nowMs
+    this.hasWork = true
   }
 
   #mayWait(nowMs: number): boolean {
@@ -92,11 +99,18 @@ export class TimeHold implements TurnPart {
     return this.#held.length > 0 ? 0 : Number.POSITIVE_INFINITY
   }
 
+  /** Between two pauses, the time may be known for less than the interval of {@link poll}. That ends a wait too. */
+  turned(nowMs: number): void {
+    if (nowMs >= this.#options.time.knownUntilMs) return
+    this.#sinceMs = null
+    this.hasWork = false
+  }
+
   poll(nowMs: number): void {
-    if (this.#sinceMs === null) return
+    if (this.#sinceMs === null && this.#held.length === 0) return
     const { time, notReady, arm } = this.#options
     if (time.now() !== null) this.#sinceMs = null
-    else if (this.#mayWait(nowMs)) return
+    else if (this.#sinceMs !== null && this.#mayWait(nowMs)) return
     if (this.#held.length === 0) return
     const reason = notReady()
     if (reason === null) this.#release(nowMs)
@@ -120,9 +134,9 @@ export class TimeHold implements TurnPart {
     }
   }
 
-  /** If the process was paused after the release began at `nowMs`, the time is being measured again. */
+  /** If the process was paused since the time became known, the time is being measured again. */
   #holdAgain(held: HeldRequest, nowMs: number): void {
-    this.#sinceMs ??= nowMs
+    this.#beginWait(nowMs)
     if (!this.#mayWait(nowMs)) throw unknownTime()
     this.#heldBytes += held.group.length + REQUEST_BYTES
     this.#held.push(held)

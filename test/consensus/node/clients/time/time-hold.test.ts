@@ -15,6 +15,9 @@ function pausedDuringRelease() {
     clock: { now: () => state.nowMs, wall: () => 1e12 } as never,
     time: {
       now: () => (state.isKnown ? 1e12 : null),
+      get knownUntilMs() {
+        return state.isKnown ? state.nowMs + 1 : 0
+      },
       get isBeingMeasured() {
         return !state.isKnown
       },
@@ -49,6 +52,18 @@ test('a pause during their release makes the others wait again, in order', () =>
 test('that wait is bounded like the first', () => {
   const { hold, state } = pausedDuringRelease()
   hold.poll(state.nowMs + MAX_HOLD_MS)
+  assert.equal(state.events, ['a', 'b refused', 'c refused'])
+})
+
+test('a wait starts again if the time was known only between two polls', () => {
+  const { hold, state } = pausedDuringRelease()
+  state.isKnown = true
+  assert.ok(hold.hasWork)
+  hold.turned(state.nowMs)
+  state.isKnown = false
+  hold.poll(state.nowMs + MAX_HOLD_MS)
+  assert.equal(state.events, ['a'])
+  hold.poll(state.nowMs + 2 * MAX_HOLD_MS)
   assert.equal(state.events, ['a', 'b refused', 'c refused'])
 })
 
