@@ -19,6 +19,7 @@ const WARM_UP_SECONDS = 0.5
 const FILL_SECONDS = sized(10, 0.5)
 /** Records that nothing waits for are written later. */
 const REST_MS = 500
+const MAX_RESTS = 20
 /** A slow replica must not be treated as down. */
 const SILENCE_MS = 60_000
 
@@ -68,8 +69,7 @@ async function measure(outstanding: number, name: Case['name'], seconds: number)
       return new Lane({ connection, maker, latencies, session: null, consistency })
     }),
   )
-  await pause(REST_MS)
-  const before = await traces()
+  const before = await tracesAtRest()
   for (const lane of lanes) lane.start(outstanding)
   await pause(WARM_UP_SECONDS * 1000)
   latencies.clear()
@@ -80,9 +80,20 @@ async function measure(outstanding: number, name: Case['name'], seconds: number)
   for (const lane of lanes) lane.stop()
   const [p50, p99] = [0.5, 0.99].map((part) => latencies.quantile(part) / 1000) as [number, number]
   if (!isDone) throw new Error(`${name}: some commands failed`)
-  if (consistency === 'linearizable' && (await traces()) !== before)
-    throw new Error('quorum reads created an instance or wrote to a journal')
+  const after = await traces()
+  if (consistency === 'linearizable' && after !== before)
+    throw new Error(`quorum reads created an instance or wrote to a journal: ${before} became ${after}`)
   return { perSecond, p50, p99 }
+}
+
+/** Waits for the commands that the previous case left in flight, and for their records. */
+async function tracesAtRest(): Promise<string> {
+  for (let rests = 0; rests < MAX_RESTS; rests++) {
+    const before = await traces()
+    await pause(REST_MS)
+    if ((await traces()) === before) return before
+  }
+  throw new Error('idle replicas keep creating instances or writing to their journals')
 }
 
 /** Sums the executed instances and journal appends of all replicas. */
