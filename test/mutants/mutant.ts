@@ -44,7 +44,7 @@ export type Detector =
       readonly replicas?: number
       readonly variant?: Variant
       /** A scripted scenario to run instead of drawn options. */
-      readonly scenario?: keyof typeof STREAMS | keyof typeof LOADS
+      readonly scenario?: keyof typeof STREAMS | keyof typeof LOADS | 'fastClock' | 'mixedBinaries'
     }
   | {
       readonly by: 'story'

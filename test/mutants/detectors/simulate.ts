@@ -9,7 +9,9 @@ import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
 import { running } from '../../simulator/scenarios/applications.ts'
+import { FAST_CLOCK } from '../../simulator/scenarios/clients.ts'
 import { LOADS } from '../../simulator/scenarios/loads.ts'
+import { MIXED_BINARIES } from '../../simulator/scenarios/membership.ts'
 import { isolate } from '../../simulator/scenarios/scenario.ts'
 import { DEMANDING } from '../../simulator/scenarios/storage.ts'
 import { STREAMS } from '../../simulator/scenarios/streams.ts'
@@ -127,7 +129,7 @@ const { values } = parseArgs({
   },
 })
 
-const SCENARIOS = { ...STREAMS, ...LOADS }
+const SCENARIOS = { ...STREAMS, ...LOADS, fastClock: FAST_CLOCK, mixedBinaries: MIXED_BINARIES }
 
 function optionsOf(seed: number): Options | null {
   if (values.scenario !== undefined) return { ...SCENARIOS[values.scenario as keyof typeof SCENARIOS].options, seed }

@@ -19,7 +19,7 @@ function followsBinary(name: string, from: string): Mutant {
     },
     { file: LIST_MACHINE, from, to: from.replace('#isLater', 'isLaterProgram') },
   ]
-  return { name, patches, detector: TWO_BINARIES }
+  return { name, patches, detector: { by: 'simulator', scenario: 'mixedBinaries' } }
 }
 
 /** Defects of raising the cluster version (protocol.md §11, Cluster versions). */

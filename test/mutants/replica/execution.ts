@@ -200,7 +200,7 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       { file: 'consensus/execution/age.ts', from: '(bits(this.#claims) < majority)', to: '(bits(this.#claims) < 1)' },
     ],
-    detector: { by: 'simulator' },
+    detector: { by: 'simulator', scenario: 'fastClock' },
   },
   {
     name: 'a tick is claimed when half of it is over',
@@ -211,7 +211,7 @@ export const EXECUTION: readonly Mutant[] = [
         to: 'ttlMs / TTL_TICKS / 2',
       },
     ],
-    detector: { by: 'simulator' },
+    detector: { by: 'simulator', scenario: 'fastClock' },
   },
   {
     name: 'sessions expire after one tick',

@@ -1,7 +1,20 @@
 import { injected, isolate, type Scenario, scripted } from './scenario.ts'
 
+/** A tick of 500 ms far exceeds the time to commit a claim, which hides an early end of the ticks that seeds draw. */
+export const FAST_CLOCK: Scenario = {
+  name: 'the clock of one member runs twice as fast while sessions age',
+  options: scripted({
+    durationMs: 2000,
+    sessionTtlMs: 12_000,
+    clockRates: [2, 1, 1],
+    clients: { count: 3, withSession: 3, opens: true, thinkMs: 100 },
+  }),
+  reaches: ['ticks of sessions'],
+}
+
 /** Sessions, TTLs, scripts and the limits of commands. */
 export const CLIENTS: readonly Scenario[] = [
+  FAST_CLOCK,
   {
     name: 'sessions keep too many results while their requests are repeated',
     options: scripted({

@@ -16,8 +16,23 @@ function atStage(atMs: number, stage: Stage, what: (Fault & { kind: 'atStage' })
   return { atMs, kind: 'atStage', stage, what, afterMs: 0, forMs: 200 }
 }
 
+export const MIXED_BINARIES: Scenario = {
+  name: 'clients contend for one key while the members run different binaries',
+  options: scripted({
+    machine: 'list',
+    durationMs: 2000,
+    changes: {},
+    clients: { count: 6, withSession: 0, thinkMs: 100 },
+    keys: { hot: 1, reads: 0 },
+    network: { distanceMs: 10 },
+    upgrades: { everyMs: 600, afterMs: 1e9 },
+  }),
+  reaches: ['upgraded binaries'],
+}
+
 /** Membership changes, rollovers and upgrades. */
 export const MEMBERSHIP: readonly Scenario[] = [
+  MIXED_BINARIES,
   {
     name: 'a learner joins, and another one crashes while it fetches the state',
     options: scripted({
