@@ -23,6 +23,7 @@ export type Variant =
   | 'changes'
   | 'two binaries'
   | 'local across regions'
+  | 'stale members'
   | 'unnoticed cut'
   | ScenarioName
   | 'json'

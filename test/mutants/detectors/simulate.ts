@@ -61,6 +61,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
     const options = drawn.replicas === 3 ? withScenario('local')(drawn) : null
     return options && acrossRegions({ ...options, durationMs: 3 * DURATION_MS })
   },
+  'stale members': withStaleMembers,
   'unnoticed cut': withUnnoticedCut,
   'no time': withoutTime,
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
@@ -84,6 +85,14 @@ function withLostCommits(drawn: Options): Options | null {
   const network = { ...withoutFaults(options).network, distanceMs: 1, jitterMs: 1, lostCommit: 0.4, split: true }
   const applications = { ...options.applications, scenarios: ['reads'] as const, delayMs: 0.1 }
   return { ...options, network, applications, faults: [] }
+}
+
+/** Most commits are lost, so a local read often misses an acknowledged write. */
+function withStaleMembers({ seed }: Options): Options {
+  return running(
+    { scenarios: ['local'], redis: 4, library: 0, thinkMs: 10, delayMs: 0.1 },
+    { seed, durationMs: 5 * DURATION_MS, network: { lostCommit: 0.7, split: true } },
+  )
 }
 
 /** A member that is cut off stays ready for longer than the staleness bound of local reads. */

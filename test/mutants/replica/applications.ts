@@ -64,12 +64,12 @@ export const APPLICATIONS: readonly Mutant[] = [
     },
     { file: 'server/redis/connection/pipeline.ts', from: 'if (isFirst ||', to: 'if (true ||' },
   ),
-  mutant('local read: a linearizable read is local beside a local one', 'local', {
+  mutant('local read: a linearizable read is local beside a local one', 'stale members', {
     file: 'server/redis/planning/group.ts',
     from: '(this.isLocal || this.commands.length === 0)',
     to: 'this.#reads && !this.holdsWrites',
   }),
-  mutant('local read: a transaction is stale', 'local', {
+  mutant('local read: a transaction is stale', 'stale members', {
     file: 'server/redis/planning/execute.ts',
     from: 'isPlainRead(command, plan, context)',
     to: '((plan.isExec && plan.reads) || isPlainRead(command, plan, context))',
