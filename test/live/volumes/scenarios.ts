@@ -223,10 +223,14 @@ export async function isRescued(cluster: SmallCluster): Promise<void> {
   const { live, volumes, setting } = cluster
   await cluster.setLimit(setting.volumeBytes)
   const isStuck = () => live.ids.every((id) => /disk space for a checkpoint|disk full/.test(live.process(id).stderr))
-  await until('no checkpoint fits', async () => {
-    while ((await cluster.attempt(cluster.keys, 'a')) === '') cluster.keys++
-    return isStuck()
-  })
+  // Each key has its own deadline, because a busy machine takes minutes to fill the volumes.
+  for (let isWritten = true; isWritten; ) {
+    await until(`key ${cluster.keys} is written, or no checkpoint fits`, async () => {
+      isWritten = (await cluster.attempt(cluster.keys, 'a')) === ''
+      return isWritten || isStuck()
+    })
+    if (isWritten) cluster.keys++
+  }
   await live.stop(2)
   live.start(2)
   await until('it starts on a full volume', async () => /disk (space|is nearly full)/.test(live.process(2).stderr))
