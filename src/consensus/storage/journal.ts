@@ -13,9 +13,9 @@ export interface Journal {
   readonly first: number
   /** The total size of the retained values. */
   readonly bytes: number
-  /** The total size of the retained values from `number` on. */
+  /** The total size of the retained values from `number` on; an upper bound if the storage is unreadable. */
   bytesFrom(number: number): number
-  /** The size of the journal on disk, including free space in its files; 0 once it is closed. */
+  /** The size of the journal on disk, including free space in its files; 0 once it is closed or unreadable. */
   readonly fileBytes: number
 
   /**

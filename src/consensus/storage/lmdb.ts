@@ -119,8 +119,14 @@ export class LmdbJournal extends DiskJournal {
   }
 
   protected get size(): number {
-    const { lastPageNumber, pageSize } = this.#stats
-    return (lastPageNumber + 1) * pageSize
+    return sizeOr(0, () => {
+      const { lastPageNumber, pageSize } = this.#stats
+      return (lastPageNumber + 1) * pageSize
+    })
+  }
+
+  override bytesFrom(number: number): number {
+    return sizeOr(this.bytes, () => super.bytesFrom(number))
   }
 
   protected offsetOf(number: number): number {
@@ -144,7 +150,10 @@ export class LmdbJournal extends DiskJournal {
     } finally {
       this.#scans.delete(range)
     }
-    if (next < to) throw new EpaxosError(ErrorCode.corrupt, `the journal is corrupt: entry ${next} is missing`)
+    if (next >= to) return
+    // If LMDB refuses reads, a range is silently empty. A lookup throws the reason.
+    this.#values.get(next)
+    throw new EpaxosError(ErrorCode.corrupt, `the journal is corrupt: entry ${next} is missing`)
   }
 
   protected async closeFiles(): Promise<void> {
@@ -210,5 +219,17 @@ export class LmdbJournal extends DiskJournal {
     if (nowMs < this.#readersMs) return
     this.#readersMs = nowMs + READERS_MS
     this.#environment.readerCheck()
+  }
+}
+
+/**
+ * After a failed write of its meta page, LMDB refuses all reads, even before that commit is rejected. Timers and
+ * metrics still ask for sizes, and must not throw: the rejection stops the replica.
+ */
+function sizeOr(fallback: number, read: () => number): number {
+  try {
+    return read()
+  } catch {
+    return fallback
   }
 }
