@@ -245,6 +245,9 @@ export function drawOptions(seed: number, durationMs?: number): Options {
   return backups.chance(0.25) ? withBackups(options, backups) : options
 }
 
+/** Twice the size of a typical heartbeat, because a fast clock sends more of them. */
+const HEARTBEAT_BYTES = 512
+
 /**
  * Adds backups under hard conditions: replicas 0 and 1 are far from each other and near to the others, and a checkpoint
  * is often being written already.
@@ -252,11 +255,19 @@ export function drawOptions(seed: number, durationMs?: number): Options {
 function withBackups(options: Options, random: Random): Options {
   const { replicas, durationMs, network, disk, checkpoints, timing, requestTimeoutMs, faults } = options
   const farMs = random.pick([50, 150])
-  const { distanceMs, jitterMs } = network
+  // Frames count as buffered until they arrive. Heartbeats alone must not congest the long link forever.
+  const idleBytes = Math.ceil(farMs / timing.heartbeatMs) * HEARTBEAT_BYTES
   return {
     ...options,
     backups: drawBackups(random, replicas, durationMs),
-    network: { ...network, farMs, distanceMs: Math.min(distanceMs, 5), jitterMs: Math.min(jitterMs, 1) },
+    network: {
+      ...network,
+      farMs,
+      distanceMs: Math.min(network.distanceMs, 5),
+      jitterMs: Math.min(network.jitterMs, 1),
+      behindBytes: network.behindBytes + idleBytes,
+      mostBufferedBytes: network.mostBufferedBytes + idleBytes,
+    },
     disk: { ...disk, maxMs: Math.min(disk.maxMs, disk.minMs + 2) },
     checkpoints: { ...checkpoints, bytesPerMs: 10 },
     timing: {

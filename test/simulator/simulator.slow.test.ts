@@ -36,9 +36,9 @@ const RELAY_SEEDS = [114, 127]
 /**
  * These run at full length. A copy stopped, another replica's copy was started, and the first one was restarted: two at
  * a time. A journal and a checkpoint of one replica were corrupt at the same time. A process beside its copy applied a
- * request whose session had expired for all others.
+ * request whose session had expired for all others. Heartbeats alone congested a long link.
  */
-const LONG_SEEDS = [850000417, 1400001252, 1400002353]
+const LONG_SEEDS = [850000417, 1400001252, 1400002353, 31320399]
 
 /**
  * These have TTLs, sequences and scripts. In the first one a member was down for
