@@ -56,6 +56,7 @@ const messages: Readonly<Record<string, AnyMessage>> = {
     journalMib: 0,
     transfers: [],
     memoryLimit: 0,
+    diskLimit: 0,
   },
   Probe: {
     type: MessageType.probe,

@@ -36,6 +36,7 @@ import { runWith, Series } from './series.ts'
 import { Shrinker } from './shrink.ts'
 import type { SimulationOutcome } from './simulation.ts'
 import { withAbsences, withApplications, withChanges, withDemands, withStrings, withUpgrades } from './variants.ts'
+import { checkWeakMember, drawWeakMember } from './volumes/weak-member.ts'
 
 const { values } = parseArgs({
   options: {
@@ -91,6 +92,9 @@ const COST_EVERY = 10
 /** A seed that is a multiple of this also checks a failover, and the reply to a long command. */
 const FAILOVER_EVERY = 4
 
+/** A seed that is a multiple of this also checks a cluster on drawn volumes, with a weak member. */
+const VOLUMES_EVERY = 15
+
 const engines = ENGINES[values.engine]
 const filters = values.only?.split(',').map((name) => ONLY[name]) ?? []
 const isWanted = filters.includes(undefined) ? undefined : (options: Options) => filters.every((one) => one?.(options))
@@ -130,6 +134,7 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
     if (!isWanted(altered(drawOptions(at, durationMs)))) continue
     if (at % COST_EVERY === 0 && !(await passes(at, checkCosts(at)))) otherFailures++
     if (at % FAILOVER_EVERY === 0 && !(await passes(at, checkOutages(at)))) otherFailures++
+    if (at % VOLUMES_EVERY === 0 && !(await passes(at, checkWeakMember(drawWeakMember(at))))) otherFailures++
     const outcome = await series.run(at)
     if (seeds === 1) return one(outcome, engines)
     console.log(outcomeLine(outcome))
@@ -150,7 +155,7 @@ async function series(engines: readonly EngineMaker[], isWanted: (options: Optio
   const missed = seeds >= MANY_SEEDS && minutes === undefined ? COMMON_PATHS.filter(isMissed) : []
   if (missed.length > 0) console.log(`common paths that were never reached: ${missed.join(', ')}`)
   console.log(`${series.runs - failures.length} passed, ${failures.length} failed`)
-  if (otherFailures > 0) console.log(`${otherFailures} failed the check of cost or of failover`)
+  if (otherFailures > 0) console.log(`${otherFailures} failed the check of cost, of failover or of volumes`)
   if (failures.length > 0 || missed.length > 0) process.exitCode = 1
 }
 

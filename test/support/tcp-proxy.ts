@@ -13,9 +13,9 @@ export class TcpProxy {
   readonly #sockets = new Set<Socket>()
   #shut = false
 
-  static async open(target: number): Promise<TcpProxy> {
+  static async open(target: number, port = 0): Promise<TcpProxy> {
     const proxy = new TcpProxy(target)
-    await new Promise<void>((resolve) => proxy.#server.listen(0, '127.0.0.1', resolve))
+    await new Promise<void>((resolve) => proxy.#server.listen(port, '127.0.0.1', resolve))
     return proxy
   }
 

@@ -121,7 +121,8 @@ function statusTable(reports: readonly Report[]): string {
   const narrow = table.map(([id = '', client = '', ...rest]) => {
     return [id, tooWide > 0 ? shortUrl(client, Math.max(widest - tooWide, MIN_CLIENT_COLUMNS)) : client, ...rest]
   })
-  return `${[...aligned(narrow), ...secretsOf(reports), ...reports.flatMap(reasonsOf)].join('\n')}\n`
+  const limits = new Set(known.flatMap(limitOf))
+  return `${[...aligned(narrow), ...secretsOf(reports), ...reports.flatMap(reasonsOf), ...limits].join('\n')}\n`
 }
 
 /** Shows which secrets the replicas have loaded from their files: in one line only if every member has the same. */
@@ -148,13 +149,19 @@ function nameOf(id: number | null): string {
 
 function reasonsOf(report: Report): string[] {
   if ('error' in report) return [`${report.id}  down: ${report.error}`]
-  const { id, ready, reason, fullForwarding, memory, warnings = [] } = report
+  const { id, ready, reason, fullForwarding, warnings = [] } = report
   const reasons = [...(ready ? [] : [`not ready: ${reason}`]), ...warnings.map((warning) => `warning: ${warning}`)]
   if (fullForwarding) reasons.push('full forwarding: conflicts were frequent, so one member proposes all writes')
-  if (memory?.limitedByDisk && memory.ownLimitBytes === memory.limitBytes) {
-    reasons.push(`its disk sets the memory limit of the cluster: ${mebibytes(memory.limitBytes)} MiB`)
-  }
   return reasons.map((text) => `${nameOf(id)}  ${text}`)
+}
+
+/** Names the member whose limit applies, which may be down, if it is that of a disk or below the replica's own. */
+function limitOf({ memory }: Status): string[] {
+  if (!memory?.limitSetBy || (!memory.limitSetBy.disk && memory.limitBytes >= memory.ownLimitBytes)) return []
+  const { id, disk } = memory.limitSetBy
+  return [
+    `${id}  ${disk ? 'its disk' : 'it'} sets the memory limit of the cluster: ${mebibytes(memory.limitBytes)} MiB`,
+  ]
 }
 
 /** The used share of the memory limit. */

@@ -39,6 +39,9 @@ export type PortMetrics = { readonly [N in PortMetricName]: number }
 
 export type AllMetrics = Metrics & PortMetrics
 
+/** The id of the member whose memory limit applies to the cluster, and whether its disk sets that limit. */
+type LimitOrigin = { readonly id: number; readonly disk: boolean }
+
 /** The metrics that `GET /status` includes. */
 export interface StatusMetrics {
   /** The current epoch. Each membership change, cluster upgrade or rollover starts a new one. */
@@ -77,6 +80,7 @@ export interface StatusMetrics {
   readonly memory: {
     readonly usedBytes: number
     readonly limitBytes: number
+    readonly limitSetBy: LimitOrigin
     readonly ownLimitBytes: number
     /** Whether the size of this replica's volume sets `ownLimitBytes`. */
     readonly limitedByDisk: boolean
@@ -102,7 +106,7 @@ export interface StatusMetrics {
   readonly replayMs: number
 }
 
-export function statusOf(metrics: Metrics): StatusMetrics {
+export function statusOf(metrics: Metrics, limitSetBy: LimitOrigin): StatusMetrics {
   const { epoch, rollovers, committed, executed, oldestUncommittedMs, replayMs } = metrics
   const { fast, slow, recovered, noop, deferred, commands, cycles } = metrics
   const { journalBytes, journalFileBytes, journalWriteMs, fetchedBytes: receivedBytes, fetchBytes: bytes } = metrics
@@ -114,7 +118,7 @@ export function statusOf(metrics: Metrics): StatusMetrics {
     committed,
     executed,
     time: { known: metrics.timeKnown, offsetMs: metrics.clockOffsetMs },
-    memory: memoryOf(metrics),
+    memory: memoryOf(metrics, limitSetBy),
     oldestUncommittedMs,
     fullForwarding: metrics.fullForwarding === 1,
     sessions: { open: metrics.sessions, requests: metrics.sessionRequests, bytes: metrics.sessionBytes },
@@ -126,8 +130,8 @@ export function statusOf(metrics: Metrics): StatusMetrics {
   }
 }
 
-function memoryOf(metrics: Metrics): StatusMetrics['memory'] {
+function memoryOf(metrics: Metrics, limitSetBy: LimitOrigin): StatusMetrics['memory'] {
   const { liveBytes: usedBytes, memoryLimitBytes: limitBytes, ownMemoryLimitBytes: ownLimitBytes } = metrics
   if (usedBytes === null || limitBytes === null || ownLimitBytes === null) return null
-  return { usedBytes, limitBytes, ownLimitBytes, limitedByDisk: metrics.memoryLimitedByDisk === 1 }
+  return { usedBytes, limitBytes, limitSetBy, ownLimitBytes, limitedByDisk: metrics.memoryLimitedByDisk === 1 }
 }

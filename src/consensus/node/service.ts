@@ -13,7 +13,7 @@ import type { Announcement } from '../transport/transport.ts'
 import { whyNotAdvertised } from './base/addresses.ts'
 import type { Drain } from './base/drain.ts'
 import type { MaxAllowances } from './base/max-allowances.ts'
-import { LAGGING, type NotReady } from './base/not-ready.ts'
+import { LAGGING, type NotReady, UNDERSIZED } from './base/not-ready.ts'
 import type {
   Backup,
   BroadcastListener,
@@ -239,7 +239,7 @@ export class ReplicaService implements Requests {
       ready: this.notReady === null,
       reason: this.notReady?.text ?? '',
       replicas: members.map(({ id, client, up }) => ({ id, client, up })),
-      ...statusOf(metrics),
+      ...statusOf(metrics, this.#runner.shared.memoryLimit.setBy),
       roundTripMs: metrics.roundTripMs,
       durability,
       engine,
@@ -262,6 +262,7 @@ export class ReplicaService implements Requests {
     if (changeWarning !== null) warnings.push(changeWarning)
     if (lagging === 1) warnings.push(LAGGING.text)
     if (memoryLimit.warning !== null) warnings.push(memoryLimit.warning)
+    for (const id of memoryLimit.undersized) warnings.push(`replica ${id}: ${UNDERSIZED.text}`)
     if (journalFull === 1) warnings.push(JOURNAL_FULL)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]

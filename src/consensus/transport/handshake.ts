@@ -204,6 +204,7 @@ function writtenClaim(claim: Claim): Fields {
     knownMachine: known.machine,
     risesByItself: autoUpgrade,
     runtime: claim.runtime,
+    memoryLimit: claim.memoryLimit,
     ...(claim.names !== undefined && { names: claim.names }),
   }
 }
@@ -286,6 +287,7 @@ function readParts(fields: Fields): Claim {
     clusterId: readClusterId(fields),
     bootstrapped: flag(fields, 'founded'),
     ...(fields.runtime === undefined ? {} : { runtime: short(fields, 'runtime', MAX_RUNTIME_BYTES) }),
+    ...(fields.memoryLimit === undefined ? {} : { memoryLimit: integer(fields, 'memoryLimit') }),
     ...(fields.names === undefined ? {} : { names: readNames(fields.names) }),
   }
 }

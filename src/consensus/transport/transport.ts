@@ -75,6 +75,8 @@ export interface HandshakeState {
   readonly clusterId: string | null
   /** Every member has recorded all members, so this replica participates (protocol.md §9). */
   readonly bootstrapped: boolean
+  /** The memory limit of a learner, in bytes, unless the operator has set it. */
+  readonly memoryLimit?: number | undefined
 }
 
 /** Everything that a replica announces about itself in a handshake. */

@@ -5,7 +5,14 @@ import { DurablyExecuted, ExecutedSet, zeros } from './executed.ts'
 import { type Instance, MAX_RESERVED, OwnSlots, Row, transition } from './instance.ts'
 import { JournaledSums } from './journaled-sums.ts'
 import type { Membership } from './membership.ts'
-import { type Batch, type InstanceMessage, type Message, MessageType, type Shares } from './messages.ts'
+import {
+  type Batch,
+  type DataLimits,
+  type InstanceMessage,
+  type Message,
+  MessageType,
+  type Shares,
+} from './messages.ts'
 import { isSpilled, OpenBatches, readSpilled } from './open-batches.ts'
 import { OpenReads, type Read } from './open-reads.ts'
 import { Peers } from './peers.ts'
@@ -49,8 +56,8 @@ export interface CoreOptions {
   readonly stateHash?: () => number
   /** Returns which client requests this replica refuses, as one of `Refuses`. Default: none. */
   readonly refuses?: () => number
-  /** The memory limits of the members, in bytes. The core only carries them in heartbeats. */
-  readonly memoryLimits?: { own(): number; onPeerLimit(row: number, bytes: number): void }
+  /** The memory limits of the members. The core only carries them in heartbeats. */
+  readonly memoryLimits?: { readonly own: DataLimits; onPeerLimits(row: number, limits: DataLimits): void }
   /** The shares of the members' memory and disks. The core only carries them in heartbeats. */
   readonly shares?: { readonly own: Shares; onPeerShares(row: number, shares: Shares): void }
   /** Returns the memory for batches that have not executed, in bytes. It needs a journal. Default: no limit. */

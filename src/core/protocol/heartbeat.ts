@@ -51,7 +51,8 @@ export function sendHeartbeats(context: Context): void {
       rowFloor: rowFloorToAnnounce(context),
       wallMs: context.options.wallClocks?.now() ?? 0,
       refuses: context.options.refuses?.() ?? Refuses.nothing,
-      memoryLimit: context.options.memoryLimits?.own() ?? 0,
+      memoryLimit: context.options.memoryLimits?.own.memoryLimit ?? 0,
+      diskLimit: context.options.memoryLimits?.own.diskLimit ?? 0,
       forwardingCost,
       fullForwardingMs: context.options.fullForwardingMs?.() ?? 0,
       transfers: context.options.transfers?.(peer.id) ?? [],
@@ -104,7 +105,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   peer.refuses = message.refuses
   peer.forwardingCost = message.forwardingCost
   peer.fullForwardingMs = message.fullForwardingMs
-  context.options.memoryLimits?.onPeerLimit(from, message.memoryLimit)
+  context.options.memoryLimits?.onPeerLimits(from, message)
   context.options.shares?.onPeerShares(from, message)
   peer.rowFloor = Math.max(peer.rowFloor, Math.min(message.rowFloor, reachOf(context, from)))
   compareStates(context, peer, message)

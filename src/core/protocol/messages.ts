@@ -207,11 +207,19 @@ export interface Shares {
   readonly journalMib: number
 }
 
+/** A replica's limits on the size of the data, in bytes; 0 for none. */
+export interface DataLimits {
+  /** The configured limit, or else what fits into its memory. */
+  readonly memoryLimit: number
+  /** What fits on its disk, unless a limit is configured. */
+  readonly diskLimit: number
+}
+
 /**
  * Sent to every peer periodically, regardless of other traffic. Timestamps are in ms on the sender's monotonic clock,
  * and are echoed back to the sender.
  */
-export interface Heartbeat extends Shares {
+export interface Heartbeat extends Shares, DataLimits {
   readonly type: typeof MessageType.heartbeat
   readonly epoch: number
   readonly sentMs: number
@@ -235,8 +243,6 @@ export interface Heartbeat extends Shares {
   readonly wallMs: number
   /** One of {@link Refuses}. */
   readonly refuses: number
-  /** The sender's memory limit, in bytes; 0 for none. */
-  readonly memoryLimit: number
   /** The cost of forwarding batches to the sender, as an integer in ms (protocol.md §8); 0 if it accepts none. */
   readonly forwardingCost: number
   /** For how much longer the members whose target is the sender should forward all writes, as an integer in ms. */

@@ -126,6 +126,13 @@ class Values {
     return this.#values.get(number)?.slice() ?? null
   }
 
+  bytesBefore(end: number): number {
+    if (end > this.last) return this.bytes
+    let bytes = 0
+    for (let number = this.first; number < end; number++) bytes += this.#values.get(number)?.length ?? 0
+    return bytes
+  }
+
   /** Values `from` to `to`; each is copied when the caller gets it. */
   *range(from: number, to: number) {
     for (let number = Math.max(from, this.first); number <= to; number++) {
@@ -188,8 +195,7 @@ class MemoryJournal implements Journal {
   }
 
   bytesFrom(number: number): number {
-    let before = 0
-    for (const { value } of this.#durable.range(1, Math.min(number - 1, this.#durable.last))) before += value.length
+    let before = this.#durable.bytesBefore(number)
     for (const value of this.#pending.slice(0, Math.max(0, number - 1 - this.#durable.last))) before += value.length
     return this.bytes - before
   }

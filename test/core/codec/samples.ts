@@ -127,6 +127,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
         wallMs: 0,
         refuses: random.below(3),
         memoryLimit: random.below(3),
+        diskLimit: random.below(3),
         forwardingCost: random.below(1000),
         fullForwardingMs: random.pick([0, 30_000]),
         transfers: Array.from({ length: random.below(3) }, () => ({ row: random.below(replicas), slot: id.slot })),

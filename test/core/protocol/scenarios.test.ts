@@ -285,6 +285,7 @@ each('25: slots around 2³²', (maker) => {
       wallMs: 0,
       refuses: 0,
       memoryLimit: 0,
+      diskLimit: 0,
       forwardingCost: 0,
       fullForwardingMs: 0,
       peerBytes: 0,

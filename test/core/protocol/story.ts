@@ -107,6 +107,7 @@ export class Story {
       wallMs: 0,
       refuses: 0,
       memoryLimit: 0,
+      diskLimit: 0,
       forwardingCost: 0,
       fullForwardingMs: 0,
       peerBytes: 0,

@@ -5,6 +5,8 @@ import * as assert from 'uvu/assert'
 import type { JournalKind } from '../../../src/consensus/storage/journal.ts'
 import { Client } from '../../server/redis/compatibility/conversation.ts'
 import { runCli } from '../../support/cli.ts'
+import { freePorts } from '../../support/ports.ts'
+import { TcpProxy } from '../../support/tcp-proxy.ts'
 import { LiveCluster, until } from '../cluster.ts'
 import { type FileSystem, MIB, Volume } from './volume.ts'
 
@@ -15,6 +17,8 @@ export interface Setting {
   readonly large?: readonly number[]
   readonly journal: JournalKind
   readonly flags?: readonly string[]
+  /** Whether the peers reach member 2 through {@link SmallCluster.link}. */
+  readonly hasProxy?: boolean
   readonly valueBytes: number
   readonly writers: number
 }
@@ -22,10 +26,11 @@ export interface Setting {
 /** Refusals that must end by themselves. */
 const TRANSIENT = /^(busy|not_ready|disk_full|timeout|unknown|closed|disconnected)$/
 
-class SmallCluster {
+export class SmallCluster {
   readonly live: LiveCluster
   readonly volumes: readonly Volume[]
   readonly setting: Setting
+  link: TcpProxy | undefined
   /** The keys from 0 up to this number exist. */
   keys = 0
   minFreeBytes = Number.POSITIVE_INFINITY
@@ -137,10 +142,21 @@ export async function onVolumes(setting: Setting, scenario: (cluster: SmallClust
       volumes.push(await Volume.mount(fileSystem, join(folder, `${id}`), bytes))
     }
   }
-  const before = (_: string, id: number) => (volumes[id] as Volume).prefix
+  // The proxy takes the address of the member, because a rollover requires all members to agree on that.
+  const [listenPort = 0] = await freePorts(1)
+  let link: TcpProxy | undefined
+  const via = async (from: number, to: number, port: number) => {
+    if (setting.hasProxy && from === 0 && to === 2) link = await TcpProxy.open(listenPort, port)
+    return port
+  }
+  const before = (_: string, id: number) => {
+    const listen = setting.hasProxy && id === 2 ? ['env', `EPAXOS_LISTEN=127.0.0.1:${listenPort}`] : []
+    return [...(volumes[id] as Volume).prefix, ...listen]
+  }
   try {
-    await LiveCluster.use({ prepare, before, flags: ['--journal', journal, ...flags] }, async (live) => {
+    await LiveCluster.use({ prepare, before, via, flags: ['--journal', journal, ...flags] }, async (live) => {
       const cluster = new SmallCluster(live, volumes, setting)
+      cluster.link = link
       await cluster.untilLimit((bytes) => bytes <= volumeBytes / 8)
       await scenario(cluster)
       assert.equal(live.crashes, [])
@@ -149,6 +165,7 @@ export async function onVolumes(setting: Setting, scenario: (cluster: SmallClust
     })
   } finally {
     for (const volume of volumes) volume.unmount()
+    await link?.close()
   }
 }
 
@@ -180,6 +197,12 @@ export async function holdsBackPeers(cluster: SmallCluster): Promise<void> {
   let code = ''
   while (code === '') code = await pause(5).then(() => cluster.attempt(0, 'a'))
   assert.is(code, 'busy')
+  // Large writes are throttled by now, and small ones fill the rest.
+  const put = async () => (await fetch(`${live.url(0)}/kv/small`, { method: 'PUT', body: 'x'.repeat(4000) })).text()
+  let refusal = await put()
+  assert.is(refusal, '')
+  while (refusal === '') refusal = (await Promise.all(Array.from({ length: 16 }, put))).join('')
+  assert.match(refusal, /busy/)
   assert.match((await live.status(0)).warnings.join(), /journal fills its share/)
   live.start(2)
   await cluster.writeAll('b')

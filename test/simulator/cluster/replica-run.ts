@@ -181,7 +181,7 @@ export class ReplicaRun {
       behindBytes: options.network.behindBytes,
       largeBytes: options.network.largeBytes,
       ...limitsOf(world, id),
-      ...sharesOf(world, id),
+      ...sharesOf(world, id, directory.space),
       ...budgetOf(world),
       sessionLimits: options.sessions,
       sessionTtlMs: options.sessionTtlMs,

@@ -8,6 +8,7 @@ export interface SpaceLimits {
 
 /** The disk of a data directory, which another process may nearly fill. */
 export class DiskSpace {
+  totalBytes = Number.POSITIVE_INFINITY
   readonly #used: () => number
   #capacity = Number.POSITIVE_INFINITY
 
@@ -20,13 +21,17 @@ export class DiskSpace {
     return this.#capacity - this.#used()
   }
 
+  resize(totalBytes: number): void {
+    this.totalBytes = this.#capacity = totalBytes
+  }
+
   /** Simulates another process that uses all free space but `bytes`. */
   leave(bytes: number): void {
     this.#capacity = this.#used() + bytes
   }
 
   release(): void {
-    this.#capacity = Number.POSITIVE_INFINITY
+    this.#capacity = this.totalBytes
   }
 }
 
@@ -48,6 +53,10 @@ export class SimulatedSpace implements Space {
     this.fullBytes = fullBytes
     this.#disk = disk
     this.#ask = ask
+  }
+
+  get totalBytes(): number {
+    return this.#disk.totalBytes
   }
 
   async free(): Promise<number> {

@@ -152,7 +152,7 @@ export class FakeRequests implements Requests {
       ready: this.notReady === null,
       reason: this.notReady?.text ?? '',
       replicas: this.present.map(({ id, client, up }) => ({ id, client, up })),
-      ...statusOf(this.metrics()),
+      ...statusOf(this.metrics(), { id: 0, disk: false }),
       roundTripMs: {},
       durability: 'fsync',
       engine: 'wasm',

@@ -12,6 +12,7 @@ export interface NotReady {
     | 'outvoted'
     | 'disk full'
     | 'disk hung'
+    | 'undersized' // The data exceed the limit of the disk, and a majority serves the clients.
     | 'no quorum'
     | 'paused' // A long pause or a long command has ended, and its outage has not begun yet.
     | 'needs checkpoint'
@@ -23,12 +24,17 @@ export interface NotReady {
 
 export const DISK_FULL: NotReady = { kind: 'disk full', text: 'the disk is full' }
 
+export const UNDERSIZED: NotReady = {
+  kind: 'undersized',
+  text: 'the disk is too small for the data: enlarge the volume to eight times their size, or replace this member',
+}
+
 export const LAGGING: NotReady = {
   kind: 'lagging',
   text: 'lagging: execution does not keep up with a majority of the members',
 }
 
-/** Whether a replica that is not ready for this reason can still propose and execute, although slowly. */
-export function isOnlyBehind({ kind }: NotReady): boolean {
-  return kind === 'lagging' || kind === 'catching up'
+/** Whether a replica that is not ready for this reason can still propose and execute, if only slowly. */
+export function canPropose({ kind }: NotReady): boolean {
+  return kind === 'lagging' || kind === 'catching up' || kind === 'undersized'
 }

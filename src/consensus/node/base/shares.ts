@@ -1,4 +1,4 @@
-import type { Membership } from '../../../core/protocol/membership.ts'
+import type { MemberInfo, Membership } from '../../../core/protocol/membership.ts'
 import type { Shares } from '../../../core/protocol/messages.ts'
 
 /** The shares of a replica whose memory and disk are not limited. */
@@ -28,6 +28,12 @@ export class ClusterShares implements Shares {
   /** The own share grows with its volume. */
   get journalMib(): number {
     return Math.min(this.own.journalMib || Number.POSITIVE_INFINITY, this.#peerJournalMib)
+  }
+
+  /** The smallest share of the journal among this replica and these members. */
+  journalMibOf(members: readonly MemberInfo[]): number {
+    const all = [this.own, ...members.map(({ id }) => this.#peers.get(id))]
+    return Math.min(...all.map((shares) => shares?.journalMib || Number.POSITIVE_INFINITY))
   }
 
   /** The memory for the backlog: the conflict index, and the outcomes of executed instances. */

@@ -91,6 +91,8 @@ export class CheckpointFetcher {
   /** The last peer that had no checkpoint yet, and its write progress; null once a peer is sending. */
   #awaitedWriter: { readonly row: number; readonly percent: number } | null = null
   #askAtMs = 0
+  /** Why the local disk refused the last attempt; null once a peer has offered a checkpoint again. */
+  #refusal: string | null = null
   #loggedMs = Number.NEGATIVE_INFINITY
   /** When the transfer started or resumed, and how many chunks had been received by then. */
   #since = { ms: 0, received: 0 }
@@ -113,6 +115,7 @@ export class CheckpointFetcher {
   /** Describes what this replica is waiting for; null if there is no fetch. */
   get waitsFor(): string | null {
     if (!this.active) return null
+    if (this.#refusal !== null) return this.#refusal
     const { senders, idOf } = this.#options
     const receiver = this.#receiver
     if (receiver !== null && (this.#begun || receiver.received === receiver.chunkCount)) {
@@ -222,7 +225,7 @@ export class CheckpointFetcher {
     logger.warn({ peers: senders().map(idOf) }, 'replica is behind; fetching a checkpoint from a peer')
     this.active = true
     this.#timeoutFactor = 1
-    this.#awaitedWriter = null
+    this.#awaitedWriter = this.#refusal = null
     this.#receiver = store.received()
     // The peer whose checkpoint began to arrive before a restart comes first.
     const origin = this.#receiver?.origin.sender
@@ -318,7 +321,7 @@ export class CheckpointFetcher {
     // A duplicate or stale seal: checkpoint numbers only increase.
     if (origin?.sender === sender && number <= origin.number) return
     this.#begun = true
-    this.#awaitedWriter = null
+    this.#awaitedWriter = this.#refusal = null
     this.#work(async () => {
       this.#detach()
       this.#receiver = await this.#options.store.receive({ sender, number }, seal)
@@ -373,6 +376,7 @@ export class CheckpointFetcher {
     const isForeign = code === ErrorCode.corrupt || code === ErrorCode.malformed
     if (!isForeign && code !== ErrorCode.storage) return failed(error)
     logger.error({ error: error.message }, 'failed to fetch checkpoint from peer; will retry')
+    if (!isForeign) this.#refusal = error.message
     if (this.#receiver !== null) await this.#drop(this.#receiver)
     this.#switchPeer(isForeign ? 0 : REFUSED_MS)
   }
@@ -386,7 +390,8 @@ export class CheckpointFetcher {
 }
 
 function noSpace(bytes: number): EpaxosError {
-  return new EpaxosError(ErrorCode.storage, `not enough disk space for a peer's checkpoint of ${bytes} bytes`)
+  const message = `not enough disk space for a peer's checkpoint of ${bytes} bytes: enlarge the volume`
+  return new EpaxosError(ErrorCode.storage, message)
 }
 
 function formatProgress({ receivedBytes, bytes, remainingMs }: FetchProgress): string {

@@ -6,12 +6,12 @@ import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointReader, CheckpointStore, CheckpointWriter } from '../../storage/checkpoints.ts'
-import type { Journal } from '../../storage/journal.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup-barrier.ts'
 import type { EpochStart } from './epoch-start.ts'
 import type { OpenInitialState } from './initial-state.ts'
+import { JournalShare, type JournalShareOptions } from './journal-share.ts'
 import { restoreCheckpoint } from './restore.ts'
 import { TURN_MS } from './slices.ts'
 import type { CheckpointLimits } from './write-checkpoint.ts'
@@ -49,26 +49,20 @@ const MAX_TIMER_MS = 500
 /** The interval between checks of how much of the journal the peers still need. */
 const TRIM_MS = 1000
 
-export interface CheckpointerOptions extends PartOptions {
+export interface CheckpointerOptions extends PartOptions, JournalShareOptions {
   readonly machine: MachineGate
   readonly makeEngine: (members: Membership) => Promise<Engine>
   readonly incarnations: Incarnations
   readonly epochStart: EpochStart | null
-  readonly journal: Journal
   /** Counts the bytes appended to the journal since the start. */
   readonly journalWriter: { readonly bytes: number }
   readonly store: CheckpointStore
   readonly limits: CheckpointLimits
-  /** The smallest share among the members. Each of them journals the writes of all. */
-  readonly shares: { readonly journalMib: number }
-  readonly writeLimits: { isJournalFull: boolean }
   readonly random: () => number
   /** See {@link restoreCheckpoint}. */
   readonly hasState: boolean
   readonly openInitialState?: OpenInitialState | undefined
   readonly barrier: ProposeBarrier
-  /** Returns the lowest journal value that a learner still needs; infinity if there is none. */
-  readonly neededByLearner: () => number
 }
 
 /** The counters of this replica at the time a checkpoint started. */
@@ -108,6 +102,7 @@ interface CheckpointInProgress {
  * trimmed, except for what a peer may still need.
  */
 export class Checkpointer implements TurnPart {
+  readonly share: JournalShare
   readonly #options: CheckpointerOptions
   readonly #wanted = new CheckpointRequests()
   readonly #backupBarrier: BackupBarrier
@@ -149,6 +144,7 @@ export class Checkpointer implements TurnPart {
 
   constructor(options: CheckpointerOptions) {
     this.#options = options
+    this.share = new JournalShare(options)
     this.#dueShare = drawShare(options)
     this.#backupBarrier = new BackupBarrier({
       executor: options.executor,
@@ -260,15 +256,7 @@ export class Checkpointer implements TurnPart {
 
   /** Whether the backlog takes so much of the journal's share of the disk that it should be discarded. */
   get needsRollover(): boolean {
-    return this.owedBytes > this.#maxJournalBytes / 2
-  }
-
-  /**
-   * Above this size of the journal, writes are refused. Otherwise the journal could take the space of the checkpoint
-   * without which it cannot be trimmed. A state that exceeds its own share of the disk raises it.
-   */
-  get #maxJournalBytes(): number {
-    return Math.max(this.#options.shares.journalMib * 2 ** 20, 1.5 * this.#lastBytes)
+    return this.#options.mayRollOver && this.owedBytes > this.share.smallestBytes(this.#lastBytes) / 2
   }
 
   /** Whether this epoch's first checkpoint with state is being written. */
@@ -303,9 +291,7 @@ export class Checkpointer implements TurnPart {
 
   poll(nowMs: number): void {
     if (nowMs >= this.#trimMs) this.#trim(nowMs)
-    const { journal, writeLimits } = this.#options
-    writeLimits.isJournalFull = journal.bytes > this.#maxJournalBytes
-    if (writeLimits.isJournalFull) this.hasten()
+    if (this.share.poll(nowMs, this.#lastBytes, this.#owedFrom)) this.hasten()
     if (this.hasWork || !this.#mayBegin || !this.#isGrown(nowMs)) return
     this.hasWork = true
     this.#options.arm()
@@ -466,7 +452,10 @@ export class Checkpointer implements TurnPart {
   }
 
   get #dueBytes(): number {
-    return Math.min(Math.max(this.#options.limits.minBytes, this.#lastBytes), this.#maxJournalBytes / 2)
+    return Math.min(
+      Math.max(this.#options.limits.minBytes, this.#lastBytes),
+      this.share.smallestBytes(this.#lastBytes) / 2,
+    )
   }
 
   get #dueExecutionMs(): number {
@@ -570,6 +559,7 @@ export class Checkpointer implements TurnPart {
     const upTo = Math.min(this.#number, this.#owedFrom - 1, neededFrom - 1)
     if (upTo > this.#trimmedTo) journal.trim(upTo + 1)
     this.#trimmedTo = upTo
+    this.share.findLate(nowMs)
     if (this.#owedFrom > this.#number) this.#unowedExecutionMs = this.#executionMs
     const isSlow = this.#executionMs - this.#unowedExecutionMs > limits.longFactor * this.#dueExecutionMs
     core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0)

@@ -13,7 +13,7 @@ import { isWatch } from '../../execution/watch.ts'
 import { DurationHistogram } from '../../metrics/durations.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import { realClock } from '../base/clock.ts'
-import { DISK_FULL, isOnlyBehind, type NotReady } from '../base/not-ready.ts'
+import { canPropose, DISK_FULL, type NotReady } from '../base/not-ready.ts'
 import {
   ANY_REQUESTER,
   type Consistency,
@@ -121,7 +121,7 @@ export class ClientRequests {
     const isWatching = isWatch(group)
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     // A put-back must not wait for a replica that may never catch up.
-    if (reason !== null && !(requester.origin === 'replica' && isOnlyBehind(reason)))
+    if (reason !== null && !(requester.origin === 'replica' && canPropose(reason)))
       return counted(notReadyRefusal(reason))
     const serving = this.#serving as ServingParts
     const isQuery = !isWatching && startsWithQuery(group, serving.options.machine)

@@ -14,6 +14,7 @@ import { parseAddress } from '../../transport/links.ts'
 import type { Claim, Transport } from '../../transport/transport.ts'
 import { isAnyHost } from '../base/addresses.ts'
 import type { ChangeRequest } from '../base/requests.ts'
+import type { MemoryLimit } from '../clients/writes/groups/memory-limit.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
 
@@ -58,6 +59,7 @@ export interface ChangeContext {
   readonly node: NodeState
   readonly cluster: ClusterView
   readonly transport: Transport
+  readonly memoryLimit: Pick<MemoryLimit, 'checkLearner'>
   readonly clock: Clock
 }
 
@@ -154,6 +156,7 @@ async function learnerOf(
   }
   const claim = await probeTwice(address, context)
   if (claim.replicas === 0) {
+    context.memoryLimit.checkLearner(address, claim.memoryLimit)
     // All members will dial this address. Any other than the learner's own may not reach it from other machines.
     if (claim.address === address) return { address, incarnation: claim.incarnation }
     const message = `the replica at ${address} was started with --join ${claim.address}: use that address`

@@ -33,6 +33,7 @@ export interface EpochLinksOptions extends Pick<EpochRunnerOptions, 'startNonce'
   readonly reconfiguration: Reconfiguration
   readonly upgrade: Upgrade
   readonly listeners: Listeners
+  readonly memoryLimit: { readonly defaultBytes: number | undefined }
 }
 
 /**
@@ -90,7 +91,8 @@ export class EpochLinks {
     const current = leaving?.handshakeState ?? member?.handshakes.handshakeState
     if (current !== undefined) return current
     const start = { number: 1, nonce: this.#options.startNonce }
-    return { start, earlier: new Uint8Array(0), journal: 0, clusterId: null, bootstrapped: false }
+    const memoryLimit = this.#options.memoryLimit.defaultBytes
+    return { start, earlier: new Uint8Array(0), journal: 0, clusterId: null, bootstrapped: false, memoryLimit }
   }
 
   async #admit(peer: number, claim: Claim, dialled: boolean, as: number): Promise<Verdict> {
@@ -212,7 +214,7 @@ export class EpochLinks {
     if (type === MessageType.versionRequired)
       return upgrade.onVersionNeeded(from, { format: message.format, machine: message.machine })
     if (type === MessageType.logAsk || type === MessageType.checkpointAsk) reconfiguration.onRequest(from, message)
-    else if (type === MessageType.notYet && epoch === identity.members?.epoch) reconfiguration.postpone()
+    else if (type === MessageType.notYet && epoch === identity.members?.epoch) reconfiguration.postpone(from)
     else if (type !== MessageType.checkpointChunk) joining?.receive(from, message)
   }
 }

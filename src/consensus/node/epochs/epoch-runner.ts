@@ -74,11 +74,12 @@ export class EpochRunner {
     const node = new NodeState(identity)
     const cluster = new ClusterView(node, journal !== null)
     const shares = new ClusterShares(options.ownShares)
+    const memoryLimit = new MemoryLimit(machine, logger, options)
     const listeners = new Listeners()
     this.node = node
     this.cluster = cluster
     this.shared = {
-      memoryLimit: new MemoryLimit(machine, logger, options),
+      memoryLimit,
       memoryBudget: new MemoryBudget(options),
       maxAllowances: new MaxAllowances(options.commandLimits),
       workCredit: new WorkCredit(clock, logger, options.workCredit),
@@ -90,12 +91,12 @@ export class EpochRunner {
       listeners,
     }
     this.requests = new ClientRequests(node, clock)
-    const reconfiguration = new Reconfiguration({ ...options, node, cluster, shares })
+    const reconfiguration = new Reconfiguration({ ...options, node, cluster, shares, memoryLimit })
     this.reconfiguration = reconfiguration
     const known = knownTo(identity)
     const { needs = { requiredVersion: known, raiseVersion: async () => {} } } = options
     this.upgrade = new Upgrade({ node, cluster, reconfiguration, known, needs, afterMs, clock, logger })
-    this.#links = new EpochLinks({ ...options, node, cluster, reconfiguration, upgrade: this.upgrade, listeners })
+    this.#links = new EpochLinks({ ...options, ...this.shared, node, cluster, reconfiguration, upgrade: this.upgrade })
     this.#start = options.epochStart ?? null
     node.bootstrapGuard = this.#createBootstrapGuard()
     if (node.role.kind === 'learner') this.#awaitJoin()

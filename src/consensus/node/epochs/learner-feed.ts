@@ -153,8 +153,13 @@ export class LearnerFeed implements ExecutionListener {
     this.bytes += memoryOf(entry)
     if (isInJournal) this.oldestValue = Math.min(this.oldestValue, batchNumber)
     if (this.#bytesBetween(0, this.#entries.length) > MAX_KEPT_BYTES || this.bytes > this.#options.shares.batchBytes) {
-      this.stop(lost('the write rate is too high'))
+      this.overflow()
     }
+  }
+
+  /** Aborts the join, because the batches that are retained meanwhile take too much space. */
+  overflow(): void {
+    this.stop(lost('the write rate is too high'))
   }
 
   skipsAhead(): void {

@@ -51,11 +51,12 @@ export class Reconfiguration {
   #awaited: (() => void)[] = []
 
   constructor(options: ReconfigurationOptions) {
-    const { backlogLimitBytes = BACKLOG_LIMIT_BYTES, node, clock, logger } = options
+    const { backlogLimitBytes = BACKLOG_LIMIT_BYTES, node, cluster, clock, logger } = options
     this.#options = options
     this.#rollover = new EpochRollover({
       limitBytes: backlogLimitBytes,
       node,
+      cluster,
       clock,
       logger,
       rollOver: () => this.#rollOver(),
@@ -287,14 +288,18 @@ export class Reconfiguration {
   }
 
   /** Postpones rollovers, because another member reports a state transfer. */
-  postpone(): void {
-    this.#rollover.postpone()
+  postpone(peer: number): void {
+    this.#rollover.postpone(peer)
   }
 
   /** Observes execution on this replica. */
   readonly listener: MemberListener = {
     asked: (peer, ask) => this.#rollover.onCheckpointRequest(peer, ask),
     isPostponed: () => this.#rollover.isPostponed,
+    onOverdue: () => {
+      this.#feed?.overflow()
+      this.#rollover.poll(true)
+    },
     feed: null,
   }
 

@@ -1,14 +1,18 @@
-import type { CheckpointAsk } from '../../../core/protocol/messages.ts'
+import { type CheckpointAsk, Refuses } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
-import type { NotReady } from '../base/not-ready.ts'
 import { isFar, type LagById } from '../member/backlog.ts'
 import type { Member } from '../member/member.ts'
+import type { ClusterView } from './cluster-view.ts'
+import type { NodeState } from './node-state.ts'
 
 export interface EpochRolloverOptions {
   /** 0 for no limit. */
   readonly limitBytes: number
-  readonly node: { readonly member: Pick<Member, 'backlog' | 'hasSpace'> | null; readonly notReady: NotReady | null }
+  readonly node: Pick<NodeState, 'notReady' | 'linked'> & {
+    readonly member: Pick<Member, 'backlog' | 'hasSpace'> | null
+  }
+  readonly cluster: Pick<ClusterView, 'refusesOf'>
   /** Whether this replica is sending the state to a learner, or writing it to disk for the first time in this epoch. */
   readonly isTransferring: () => boolean
   /** Notifies the other members that the epoch must not end yet; they call {@link EpochRollover.postpone}. */
@@ -61,7 +65,7 @@ const DOWN: Rejoin = { minInstances: Number.POSITIVE_INFINITY, sinceMs: 0, atMs:
  * proposal wins.
  *
  * A rollover would restart any state transfer, so it is postponed while a transfer makes progress. Each member notifies
- * the others of the transfers that it sees.
+ * the others of the transfers that it sees. The wait ends before the backlog fills the journal (journal-share.ts).
  */
 export class EpochRollover {
   readonly #options: EpochRolloverOptions
@@ -69,8 +73,9 @@ export class EpochRollover {
   #isRunning = false
   /** The earliest time of the next attempt. */
   #retryMs = 0
-  #notifiedByPeerMs = Number.NEGATIVE_INFINITY
-  #notifiedPeersMs = Number.NEGATIVE_INFINITY
+  /** When each peer last reported a transfer. */
+  readonly #notices = new Map<number, number>()
+  #postponedMs = Number.NEGATIVE_INFINITY
   /** The transfers in this epoch, by peer. */
   readonly #fetches = new Map<number, Fetch>()
   readonly #rejoins = new Map<number, Rejoin>()
@@ -80,7 +85,7 @@ export class EpochRollover {
   }
 
   start(): void {
-    this.#stopTimer = this.#options.clock.every(POLL_MS, () => this.#poll())
+    this.#stopTimer = this.#options.clock.every(POLL_MS, () => this.poll(false))
   }
 
   stop(): void {
@@ -104,16 +109,18 @@ export class EpochRollover {
 
   /** Whether rollovers are postponed by a state transfer, on this replica or on another member. */
   get isPostponed(): boolean {
-    return this.#options.clock.now() - Math.max(this.#notifiedByPeerMs, this.#notifiedPeersMs) <= POSTPONE_MS
+    return this.#options.clock.now() - this.#postponedMs <= POSTPONE_MS
   }
 
   /** Called when another member reports a state transfer. */
-  postpone(): void {
-    this.#notifiedByPeerMs = this.#options.clock.now()
+  postpone(peer: number): void {
+    this.#postponedMs = this.#options.clock.now()
+    this.#notices.set(peer, this.#postponedMs)
   }
 
-  #poll(): void {
-    const { node, isTransferring, notifyPeers, clock } = this.#options
+  /** @param isOverdue whether the backlog must be discarded even if a peer has to restart its transfer */
+  poll(isOverdue: boolean): void {
+    const { node, cluster, isTransferring, notifyPeers, clock } = this.#options
     const nowMs = clock.now()
     const kept = node.member?.backlog ?? null
     if (kept === null) return
@@ -123,14 +130,22 @@ export class EpochRollover {
     // A peer that waits for a checkpoint which is still being written cannot make progress, so it does not time out.
     for (const [peer, fetch] of this.#fetches) {
       if (isTransferringHere && isRecent(fetch, nowMs)) this.#fetches.set(peer, { ...fetch, atMs: nowMs })
+      // A peer also closes its links while it loads the checkpoint, so it is waited for as long as no client suffers.
+      if (isOverdue || (kept.fillsJournal && !node.linked.has(peer))) this.#fetches.delete(peer)
     }
+    if (isOverdue) this.#rejoins.clear()
     const isWaitedFor = [...this.#fetches.values(), ...this.#rejoins.values()].some((one) => isRecent(one, nowMs))
     if (isWaitedFor || isTransferringHere) {
-      this.#notifiedPeersMs = nowMs
+      this.#postponedMs = nowMs
       return notifyPeers()
     }
     if (!(kept.needsRollover || this.#exceedsLimit(kept.bytes)) || far.length === 0 || node.notReady !== null) return
-    if (this.#isRunning || nowMs < this.#retryMs || nowMs - this.#notifiedByPeerMs <= POSTPONE_MS) return
+    if (this.#isRunning || nowMs < this.#retryMs) return
+    for (const [peer, atMs] of this.#notices) {
+      // A rollover would abort the checkpoint without which a healthy peer cannot trim its full journal.
+      const isFull = cluster.refusesOf(peer) === Refuses.writes && !far.some(({ id }) => id === peer)
+      if (nowMs - atMs <= POSTPONE_MS && (isFull || !isOverdue)) return
+    }
     void this.#rollOver(kept.bytes, far)
   }
 

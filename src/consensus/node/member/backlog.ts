@@ -15,12 +15,18 @@ export interface Backlog {
   readonly bytes: number
   /** See {@link BacklogMemory.needsRollover} and {@link Checkpointer.needsRollover}. */
   readonly needsRollover?: boolean
+  /** Whether it fills so much of the journal's share of the disk that writes are throttled. */
+  readonly fillsJournal?: boolean
   /** Members that have not executed everything that is executed here. */
   readonly lags: readonly LagById[]
 }
 
 /** A {@link Lag} with the id of its member, which outlasts the epoch, instead of the row. */
-export type LagById = Omit<Lag, 'peer'> & { readonly id: number }
+export interface LagById extends Omit<Lag, 'peer'> {
+  readonly id: number
+  /** See `JournalShare.late`. */
+  readonly isLate?: boolean
+}
 
 /**
  * The approximate size of everything that is committed and not truncated: the index, outcomes and batches in memory,
@@ -35,8 +41,8 @@ export function backlogBytes(
 }
 
 /** Whether a member is down or lags so far that the backlog keeps growing. */
-export function isFar({ isUp, instances }: Lag | LagById): boolean {
-  return !isUp || instances > NEAR_INSTANCES
+export function isFar({ isUp, isLate = false, instances }: Omit<LagById, 'id'>): boolean {
+  return !isUp || isLate || instances > NEAR_INSTANCES
 }
 
 /** The memory of an instance that has not executed, without its batch and its keys. */

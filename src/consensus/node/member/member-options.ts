@@ -161,4 +161,6 @@ export interface MemberListener {
   asked(peer: number, ask: CheckpointAsk): void
   /** Whether a state transfer is postponing the epoch rollover; see `EpochRollover`. */
   isPostponed(): boolean
+  /** See `JournalShareOptions.onOverdue`. */
+  onOverdue(): void
 }

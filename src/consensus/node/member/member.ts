@@ -25,7 +25,7 @@ import { RELEASED } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import { commandText } from '../../trace/batch-text.ts'
 import { type Logger, warn } from '../base/logger.ts'
-import { DISK_FULL, type NotReady } from '../base/not-ready.ts'
+import { DISK_FULL, type NotReady, UNDERSIZED } from '../base/not-ready.ts'
 import { BACKLOG_LIMIT_BYTES, type Backup, SESSION_TTL_MS } from '../base/requests.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import { backupOf } from '../checkpoints/backup.ts'
@@ -131,7 +131,7 @@ export class Member implements ServingParts, LongCommandListener {
     const [row, size] = [rowOf(members, id), members.members.length]
     machine.versioning?.useVersion(members.clusterVersion)
     this.time = options.time ?? new AgreedTime({ clock, logger, members: size })
-    memoryLimit.keepOnly(members)
+    memoryLimit.keepOnly(members, id)
     shares.keepOnly(members)
     const linkBytes = () => shares.linkBytes(size)
     this.recorder = new Recorder(this)
@@ -288,8 +288,8 @@ export class Member implements ServingParts, LongCommandListener {
       progress: this.recorder.step,
       wallClocks: { now: () => clock.wall(), onPeerClocks: (...heard) => this.time.heard(...heard) },
       memoryLimits: {
-        own: () => memoryLimit.ownBytes,
-        onPeerLimit: (row, bytes) => memoryLimit.heard((members.members[row] as MemberInfo).id, bytes),
+        own: memoryLimit.own,
+        onPeerLimits: (row, limits) => memoryLimit.heard((members.members[row] as MemberInfo).id, limits),
       },
       shares: {
         own: shares.own,
@@ -420,7 +420,10 @@ export class Member implements ServingParts, LongCommandListener {
       random,
       limits: options.checkpointLimits ?? CHECKPOINT_LIMITS,
       shares,
+      memoryLimit: options.memoryLimit,
       writeLimits: this.limits,
+      mayRollOver: options.backlogLimitBytes !== 0,
+      onOverdue: () => options.listener.onOverdue(),
     })
   }
 
@@ -502,9 +505,17 @@ export class Member implements ServingParts, LongCommandListener {
     const reason = this.incarnations.bootstrapped
       ? ((executor.paused ? catchUp?.reason : null) ?? readiness.reason)
       : handshakes.notBootstrapped
-    if (reason === null) return null
+    if (reason === null) return this.options.memoryLimit.isUndersized && this.#isMajorityReady ? UNDERSIZED : null
     const { refusals } = handshakes
     return refusals === '' ? reason : { kind: reason.kind, text: `${reason.text}; ${refusals}` }
+  }
+
+  /** Whether a majority is ready without this member, and without any other whose disk is too small. */
+  get #isMajorityReady(): boolean {
+    const { core, options } = this
+    const isReady = ({ id }: MemberInfo, row: number) =>
+      row !== core.id && !options.memoryLimit.undersized.includes(id) && core.refuses(row) !== Refuses.everything
+    return options.identity.members.members.filter(isReady).length >= core.quorums.slow
   }
 
   /**
@@ -687,10 +698,10 @@ export class Member implements ServingParts, LongCommandListener {
     if (this.state.isSuspended) return null
     const { engine, identity } = this.options
     const idOf = (row: number) => (identity.members.members[row] as { readonly id: number }).id
-    const lags = this.core.lags.map(({ peer, isUp, instances }) => ({ id: idOf(peer), isUp, instances }))
-    const fillsJournal = this.options.backlogLimitBytes !== 0 && this.checkpointer?.needsRollover === true
-    const needsRollover = this.backlogMemory.needsRollover || fillsJournal
-    return { bytes: backlogBytes(this.core, engine, this.checkpointer), needsRollover, lags }
+    const { late = [], isThrottled: fillsJournal = false } = this.checkpointer?.share ?? {}
+    const lags = this.core.lags.map(({ peer, ...lag }) => ({ ...lag, id: idOf(peer), isLate: late.includes(peer) }))
+    const needsRollover = this.backlogMemory.needsRollover || this.checkpointer?.needsRollover === true
+    return { bytes: backlogBytes(this.core, engine, this.checkpointer), needsRollover, fillsJournal, lags }
   }
 
   /** Called when a peer of this epoch has connected. */

@@ -5,6 +5,7 @@ import { LAGGING, type NotReady } from '../../../../src/consensus/node/base/not-
 import { EpochRollover } from '../../../../src/consensus/node/epochs/rollover.ts'
 import type { Backlog } from '../../../../src/consensus/node/member/backlog.ts'
 import { EpaxosError } from '../../../../src/core/base/errors.ts'
+import { Refuses } from '../../../../src/core/protocol/messages.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 
@@ -21,6 +22,8 @@ class Subject {
   backlog = NOTHING
   readonly member = this
   notReady: NotReady | null = null
+  readonly linked = new Map<number, boolean>()
+  peersRefuse: number = Refuses.nothing
   moving = false
   freeBytes = Number.POSITIVE_INFINITY
   refusal: Error | null = null
@@ -35,6 +38,7 @@ class Subject {
       clock: new SimulatedProcess(this.time, { rate: 1, turnMs: 0 }),
       logger: SILENT,
       node: this,
+      cluster: { refusesOf: () => this.peersRefuse },
       isTransferring: () => this.moving,
       notifyPeers: () => {
         this.notified++
@@ -87,7 +91,7 @@ test('no rollover while this replica is not ready, or during a state transfer on
   assert.ok(subject.rollover.isPostponed)
   subject.moving = false
   for (let i = 0; i < 10; i++) {
-    subject.rollover.postpone()
+    subject.rollover.postpone(1)
     await subject.run(1000)
   }
   assert.is(subject.rollovers, 0)
@@ -110,6 +114,31 @@ test('no rollover while a checkpoint fetch makes progress, nor for some time aft
     await subject.run(1000)
   }
   assert.is(subject.rollovers, 1)
+})
+
+test('a backlog that fills the journal ends the wait for a peer once its link is closed', async () => {
+  const subject = new Subject()
+  subject.backlog = { ...down(2000), fillsJournal: true }
+  subject.linked.set(2, false)
+  subject.rollover.onCheckpointRequest(2, { chunk: 1 })
+  await subject.run(3000)
+  assert.is(subject.rollovers, 0)
+  subject.linked.delete(2)
+  await subject.run(1500)
+  assert.is(subject.rollovers, 1)
+})
+
+test('an overdue rollover waits only for the checkpoint of a healthy member whose journal is full', () => {
+  const rollovers = (peer: number, refuses: number) => {
+    const subject = new Subject()
+    subject.backlog = down(2000)
+    subject.peersRefuse = refuses
+    subject.rollover.onCheckpointRequest(2, { chunk: 1 })
+    subject.rollover.postpone(peer)
+    subject.rollover.poll(true)
+    return subject.rollovers
+  }
+  assert.equal([rollovers(1, Refuses.writes), rollovers(1, Refuses.nothing), rollovers(2, Refuses.writes)], [0, 1, 1])
 })
 
 test('a fetch that ended long ago does not count towards the next one', async () => {

@@ -67,6 +67,7 @@ test('a broken member alone lifts no bound as long as the others can continue wi
       wallMs: 0,
       refuses: 0,
       memoryLimit: 0,
+      diskLimit: 0,
       forwardingCost: 0,
       fullForwardingMs: 0,
       peerBytes: 0,

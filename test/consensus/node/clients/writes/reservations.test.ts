@@ -107,12 +107,27 @@ test('no limit applies to a state machine that does not report its size', () => 
 
 test('the limit of a member counts until the member is removed', () => {
   const limit = new MemoryLimit(machineOf(0), SILENT, { memoryLimitBytes: LIMIT })
-  limit.heard(1, 2 * LIMIT)
-  limit.heard(2, MIB)
-  limit.keepOnly(initialMembership(['a:1', 'b:1', 'c:1']))
+  limit.heard(1, { memoryLimit: 2 * LIMIT, diskLimit: 0 })
+  limit.heard(2, { memoryLimit: MIB, diskLimit: 0 })
+  limit.keepOnly(initialMembership(['a:1', 'b:1', 'c:1']), 0)
   assert.is(limit.bytes, MIB)
-  limit.keepOnly(initialMembership(['a:1', 'b:1']))
+  limit.keepOnly(initialMembership(['a:1', 'b:1']), 0)
   assert.is(limit.bytes, LIMIT)
+})
+
+test('a disk counts until the data exceed its limit and the reserve; the memory of its member always counts', () => {
+  const machine = machineOf(0)
+  const limit = new MemoryLimit(machine, SILENT, { memoryLimitBytes: 4000 })
+  limit.keepOnly(initialMembership(['a:1', 'b:1', 'c:1']), 0)
+  limit.heard(1, { memoryLimit: 4000, diskLimit: 2400 })
+  limit.heard(2, { memoryLimit: 1600, diskLimit: 800 })
+  const limitAt = (bytes: number) => {
+    machine.sizes.liveBytes = bytes
+    limit.poll()
+    return limit.bytes
+  }
+  assert.equal([900, 901, 2700, 2701, 2700, 900].map(limitAt), [800, 1600, 1600, 800, 1600, 800])
+  assert.equal(limit.setBy, { id: 2, disk: true })
 })
 
 test('the log reports once that the cluster is full, and once that it has room again', () => {

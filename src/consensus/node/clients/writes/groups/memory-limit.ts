@@ -1,8 +1,11 @@
+import { EpaxosError, ErrorCode } from '../../../../../core/base/errors.ts'
 import type { Membership } from '../../../../../core/protocol/membership.ts'
+import type { DataLimits } from '../../../../../core/protocol/messages.ts'
 import type { StateMachine } from '../../../../execution/machine.ts'
 import { DISK_SHARES } from '../../../../system/disk-shares.ts'
 import { MAX_MEMORY_LIMIT_BYTES, RESERVE } from '../../../../system/memory.ts'
 import type { Logger } from '../../../base/logger.ts'
+import { UNDERSIZED } from '../../../base/not-ready.ts'
 import type { Requester } from '../../../base/requests.ts'
 import type { TurnPart } from '../../../base/turn-part.ts'
 import { less } from '../../../flow/miscounts.ts'
@@ -31,8 +34,18 @@ export interface MemoryLimitOptions {
  * The memory limit of the cluster as one replica knows it, across epochs: the smallest limit among the members, which
  * send theirs in every heartbeat. A member that is down counts with its last limit, because it has to load the state
  * when it returns. That limit is forgotten when the member is removed, or when this replica restarts.
+ *
+ * The exception is a disk whose limit the data exceed by more than the reserve, while a majority has room. Refusing
+ * writes would not make the data fit there.
  */
 export class MemoryLimit implements TurnPart {
+  /** The limits that this replica announces. */
+  readonly own = { memoryLimit: 0, diskLimit: 0 }
+  /** The ids of the members whose disks do not count, and whether this replica is one of them. */
+  undersized: readonly number[] = []
+  isUndersized = false
+  /** The member whose limit applies, and whether its disk sets that limit. */
+  setBy = { id: -1, disk: false }
   readonly #machine: Pick<StateMachine, 'sizes'>
   readonly #logger: Logger
   readonly #options: MemoryLimitOptions
@@ -45,7 +58,12 @@ export class MemoryLimit implements TurnPart {
   /** Why the own limit is unsafe; null if it is not. */
   warning: string | null = null
   /** The limits of the other members, by id. */
-  readonly #peers = new Map<number, number>()
+  readonly #peers = new Map<number, DataLimits>()
+  #id = -1
+  /** How many members are a minority. */
+  #minority = 0
+  /** Up to this size of the data, every disk counts. */
+  #fitsAllBytes = 0
   #bytes = 0
   #wasFull = false
 
@@ -61,9 +79,10 @@ export class MemoryLimit implements TurnPart {
     return this.#bytes
   }
 
-  /** The limit of this replica. */
-  get ownBytes(): number {
-    return this.#ownBytes
+  /** The limit that follows from the memory and the disk of this replica now; undefined if the operator has set one. */
+  get defaultBytes(): number | undefined {
+    this.#deriveOwn()
+    return this.#source === 'configuration' ? undefined : this.#ownBytes
   }
 
   /** The bytes left below the limit: negative above it, and infinite if the machine does not report its size. */
@@ -91,27 +110,42 @@ export class MemoryLimit implements TurnPart {
       this.#logger.info({ limitBytes, source: this.#source }, 'memory limit of this replica set')
       if (this.warning !== null) this.#logger.warn({ limitBytes, diskBytes }, this.warning)
     }
+    this.own.memoryLimit = Math.min(explicitBytes ?? defaultMemoryLimitBytes, MAX_MEMORY_LIMIT_BYTES)
+    this.own.diskLimit = this.#source === 'disk' ? capBytes : 0
     this.#ownBytes = limitBytes
     this.#bytes ||= limitBytes
     this.#update()
   }
 
-  /** Records the limit in a member's heartbeat; 0 stands for none. */
-  heard(id: number, bytes: number): void {
-    if (bytes === 0 || this.#peers.get(id) === bytes) return
-    this.#peers.set(id, bytes)
+  /** Throws an `EpaxosError` with code `bad_change` if a learner would lower the limit to less than the data. */
+  checkLearner(address: string, limitBytes = Number.POSITIVE_INFINITY): void {
+    const liveBytes = this.#machine.sizes?.liveBytes ?? 0
+    if (limitBytes >= Math.min(liveBytes, this.#bytes)) return
+    const what = `the replica at ${address} has a memory limit of ${limitBytes} bytes, but the data take ${liveBytes}`
+    const remedy = 'give it enough memory and a volume of eight times the data, or start it with --memory-limit-bytes'
+    throw new EpaxosError(ErrorCode.badChange, `${what}: ${remedy}`)
+  }
+
+  /** Records the limits in a member's heartbeat. */
+  heard(id: number, { memoryLimit, diskLimit }: DataLimits): void {
+    const known = this.#peers.get(id)
+    if (memoryLimit === 0 || (known?.memoryLimit === memoryLimit && known.diskLimit === diskLimit)) return
+    this.#peers.set(id, { memoryLimit, diskLimit })
     this.#update()
   }
 
   /** Forgets the limits of replicas that are no longer members. */
-  keepOnly({ members }: Membership): void {
+  keepOnly({ members, quorums }: Membership, ownId: number): void {
+    this.#id = ownId
+    this.#minority = members.length - quorums.slow
     for (const id of this.#peers.keys()) if (!members.some((member) => member.id === id)) this.#peers.delete(id)
     this.#update()
   }
 
-  /** Follows the size of the volume. Logs when the cluster becomes full, and when it has room again. */
+  /** Follows the sizes of the volume and the data. Logs when the cluster becomes full, and when it has room again. */
   poll(): void {
     if (this.#options.space?.totalBytes !== this.#diskBytes) this.#deriveOwn()
+    if (this.undersized.length > 0 || (this.#machine.sizes?.liveBytes ?? 0) > this.#fitsAllBytes) this.#update()
     const isFull = this.#isFull
     if (isFull === this.#wasFull) return
     this.#wasFull = isFull
@@ -134,15 +168,27 @@ export class MemoryLimit implements TurnPart {
     }
   }
 
-  /** Names the member whose limit applies. Only that member knows the source of its limit. */
   get #logFields(): object {
-    const [member] = [...this.#peers].find(([, limit]) => limit === this.#bytes) ?? []
-    const origin = this.#bytes === this.#ownBytes ? { member: 'this replica', source: this.#source } : { member }
-    return { liveBytes: this.#machine.sizes?.liveBytes, limitBytes: this.#bytes, ...origin }
+    const { id: member, disk } = this.setBy
+    return { liveBytes: this.#machine.sizes?.liveBytes, limitBytes: this.#bytes, member, disk }
   }
 
   #update(): void {
-    const bytes = Math.min(this.#ownBytes, ...this.#peers.values())
+    const liveBytes = this.#machine.sizes?.liveBytes ?? 0
+    const all = [[this.#id, this.own] as const, ...this.#peers]
+    const disks = all.flatMap(([id, { diskLimit: bytes }]) => (bytes > 0 ? [{ id, bytes, disk: true }] : []))
+    const exceeded = disks.filter(({ bytes }) => liveBytes > (1 + RESERVE) * bytes).map(({ id }) => id)
+    this.#fitsAllBytes = (1 + RESERVE) * Math.min(...disks.map(({ bytes }) => bytes))
+    this.undersized = exceeded.length > this.#minority ? [] : exceeded
+    const isUndersized = this.undersized.includes(this.#id)
+    if (isUndersized && !this.isUndersized)
+      this.#logger.warn({ liveBytes, diskBytes: this.#diskBytes }, UNDERSIZED.text)
+    this.isUndersized = isUndersized
+    const { bytes, ...setBy } = [
+      ...disks.filter(({ id }) => !this.undersized.includes(id)),
+      ...all.map(([id, { memoryLimit: bytes }]) => ({ id, bytes, disk: false })),
+    ].reduce((smallest, limit) => (limit.bytes < smallest.bytes ? limit : smallest))
+    this.setBy = setBy
     if (bytes === this.#bytes) return
     this.#bytes = bytes
     this.#logger.info(this.#logFields, 'memory limit of the cluster changed')

@@ -10,6 +10,9 @@ export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 
 export const JOURNAL_FULL = 'the journal fills its share of the disk: writes wait for a checkpoint or a catch-up'
 
+/** Groups up to this size need no {@link WriteLimits.journalCreditBytes}. */
+const SMALL_BYTES = 4 << 10
+
 /**
  * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
  * disk, in the backlog for a lagging member, or in the session registry. The components that monitor these resources
@@ -18,8 +21,10 @@ export const JOURNAL_FULL = 'the journal fills its share of the disk: writes wai
 export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
   onlyReads = false
-  /** While the journal exceeds its share of the smallest disk among the members, writes must wait. */
+  /** While the journal exceeds its share of the smallest disk among the healthy members, writes must wait. */
   isJournalFull = false
+  /** Finite while a backlog nearly fills that share. A large group is accepted while some is left, whatever its size. */
+  journalCreditBytes = Number.POSITIVE_INFINITY
   /**
    * While the backlog is far above its limit, or above its memory, groups larger than this many bytes are accepted only
    * if they are read-only.
@@ -58,13 +63,15 @@ export class WriteLimits {
       if (this.onlyReads) throw new EpaxosError(ErrorCode.diskFull, NEARLY_FULL)
       if (this.isJournalFull) throw new EpaxosError(ErrorCode.busy, JOURNAL_FULL)
     }
-    if (bytes > this.maxWriteBytes.backlog || bytes > this.maxWriteBytes.memory) {
+    const lacksCredit = bytes > SMALL_BYTES && this.journalCreditBytes <= 0
+    if (lacksCredit || bytes > this.maxWriteBytes.backlog || bytes > this.maxWriteBytes.memory) {
       const message = 'writes are throttled while a replica catches up or is down; retry shortly'
       throw new EpaxosError(ErrorCode.busy, message)
     }
     this.#checkSessions(group)
     // Many small groups between two checks of the memory count like a large one.
     this.maxWriteBytes.memory -= bytes
+    if (bytes > SMALL_BYTES) this.journalCreditBytes -= bytes
   }
 
   #checkSessions(group: PreparedGroup): void {

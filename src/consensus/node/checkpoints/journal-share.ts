@@ -1,0 +1,101 @@
+import type { Vector } from '../../../core/engine/engine.ts'
+import type { MemberInfo } from '../../../core/protocol/membership.ts'
+import type { Journal } from '../../storage/journal.ts'
+import type { ClusterShares } from '../base/shares.ts'
+import type { PartOptions } from '../base/turn-part.ts'
+
+/** The fractions of a share from which a backlog throttles large writes, and from which it waits for no transfer. */
+const THROTTLED = 3 / 4
+const OVERDUE = 7 / 8
+
+/** While throttled, each member accepts large writes for this fraction of the share per second. */
+const THROTTLED_RATE = 1 / 256
+
+/** A member is late if it has not executed what this replica had executed this long ago. */
+const LATE_MS = 1000
+
+export interface JournalShareOptions extends Pick<PartOptions, 'core' | 'identity'> {
+  readonly journal: Journal
+  readonly shares: Pick<ClusterShares, 'journalMib' | 'journalMibOf'>
+  readonly memoryLimit: { readonly undersized: readonly number[] }
+  readonly writeLimits: { isJournalFull: boolean; journalCreditBytes: number }
+  /** False if the operator has disabled rollovers. */
+  readonly mayRollOver: boolean
+  /** Returns the lowest journal value that a learner still needs; infinity if there is none. */
+  readonly neededByLearner: () => number
+  /** Called at each poll while the backlog must be discarded, although that aborts a state transfer. */
+  readonly onOverdue: () => void
+}
+
+/**
+ * Keeps the journals of all members within their shares of their disks. A larger journal could take the space of the
+ * checkpoint without which it cannot be trimmed. Each member journals the writes of all, so this replica compares its
+ * own journal with the shares of the others.
+ *
+ * While a majority is healthy, only the shares of its members throttle or stop writes. The other members are protected
+ * by a rollover, after which they journal nothing until they have fetched a checkpoint.
+ */
+export class JournalShare {
+  /** The rows of the late members. Few instances may be many bytes, so their number does not show that. */
+  late: readonly number[] = []
+  isThrottled = false
+  readonly #options: JournalShareOptions
+  #sample: { readonly executed: Vector; readonly ms: number } = { executed: [], ms: Number.NEGATIVE_INFINITY }
+  #polledMs = 0
+
+  constructor(options: JournalShareOptions) {
+    this.#options = options
+  }
+
+  /** The smallest share among all members, in bytes. */
+  smallestBytes(checkpointBytes: number): number {
+    return bytesOf(this.#options.shares.journalMib, checkpointBytes)
+  }
+
+  /** Called after each trim, so that the share of a member counts again only when its backlog is gone. */
+  findLate(nowMs: number): void {
+    const { executed, ms } = this.#sample
+    if (nowMs < ms + LATE_MS) return
+    const { core } = this.#options
+    const late = core.peers.others.filter((peer) => executed.some((slot, row) => slot > (peer.executed[row] as number)))
+    this.late = late.map(({ id }) => id)
+    this.#sample = { executed: core.executed.vector, ms: nowMs }
+  }
+
+  /**
+   * Sets the limits of writes. Returns whether the journal is nearly full.
+   *
+   * @param owedFrom the first journal value that some member has not executed
+   */
+  poll(nowMs: number, checkpointBytes: number, owedFrom: number): boolean {
+    const { core, identity, journal, shares, memoryLimit, writeLimits, mayRollOver, neededByLearner } = this.#options
+    const [creditBytes, passedMs] = [writeLimits.journalCreditBytes, nowMs - this.#polledMs]
+    this.#polledMs = nowMs
+    writeLimits.journalCreditBytes = Number.POSITIVE_INFINITY
+    writeLimits.isJournalFull = this.isThrottled = false
+    if (journal.bytes <= THROTTLED * this.smallestBytes(checkpointBytes)) return false
+
+    const { members } = identity.members
+    const up = members.filter((_, row) => row === core.id || core.peers.alive(row))
+    const current = up.filter((member) => !this.late.includes(members.indexOf(member)))
+    const healthy = current.filter(({ id }) => !memoryLimit.undersized.includes(id))
+    const isMajority = healthy.length >= core.quorums.slow
+    const shareOf = (some: readonly MemberInfo[]) => bytesOf(shares.journalMibOf(some), checkpointBytes)
+    const maxBytes = shareOf(isMajority ? healthy : up)
+    writeLimits.isJournalFull = journal.bytes > maxBytes
+
+    const owedBytes = current.length < members.length ? journal.bytesFrom(owedFrom) : 0
+    const learnerBytes = journal.bytesFrom(neededByLearner())
+    this.isThrottled = Math.max(owedBytes, learnerBytes) > THROTTLED * maxBytes
+    const rate = THROTTLED_RATE * maxBytes
+    if (this.isThrottled) writeLimits.journalCreditBytes = Math.min(creditBytes + (rate * passedMs) / 1000, rate)
+    const owesTooMuch = mayRollOver && isMajority && owedBytes > OVERDUE * shareOf(up)
+    if (owesTooMuch || learnerBytes > OVERDUE * maxBytes) this.#options.onOverdue()
+    return journal.bytes > THROTTLED * maxBytes
+  }
+}
+
+/** A state that exceeds its own share of the disk raises that of the journal. */
+function bytesOf(shareMib: number, checkpointBytes: number): number {
+  return Math.max(shareMib * 2 ** 20, 1.5 * checkpointBytes)
+}

@@ -1,0 +1,96 @@
+import * as assert from 'uvu/assert'
+import { deleteCommand, putCommand } from '../../../src/store/encoding/commands.ts'
+import { settled } from '../../epochs/steps.ts'
+import { suite } from '../../support/suite.ts'
+import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
+import { MIB, VolumeCluster } from './volume-cluster.ts'
+
+const test = suite('a volume that is too small for the data')
+
+/** The data take 1.25 MiB, and the limit of a small volume is 1 MiB. */
+const SMALL_MIB = 8
+
+async function filled(members: number): Promise<VolumeCluster> {
+  const cluster = new VolumeCluster(Array(members).fill(16), 20_000)
+  await cluster.fill(1.25 * MIB)
+  return cluster
+}
+
+let keys = 0
+
+function addsKey(cluster: VolumeCluster, id: number): Promise<boolean> {
+  return cluster.write(id, putCommand(`new ${++keys}`, 'x'))
+}
+
+async function learnerOn(cluster: VolumeCluster, volumeMib: number): Promise<SimulatedReplica> {
+  const learner = cluster.world.join()
+  learner.directory.space.resize(volumeMib * MIB)
+  await cluster.run(50)
+  return learner
+}
+
+test('its member says why it is not ready, keeps voting, and serves clients when the majority needs it', async () => {
+  const cluster = await filled(5)
+  const small = [3, 4].map((id) => cluster.replica(id))
+  for (const { id } of small) cluster.restartOn(id, SMALL_MIB)
+  await cluster.run(2000)
+  for (const { runner } of small) assert.match(String(runner?.notReady?.text), /disk is too small/)
+  assert.ok(await addsKey(cluster, 0))
+
+  cluster.replica(1).crash()
+  await cluster.run(1000)
+  assert.not.ok(await cluster.world.until(() => small.some(({ ready }) => !ready), 2000), 'both stay ready')
+  cluster.replica(2).crash()
+  await cluster.run(1000)
+  for (const id of [0, 3, 4]) assert.ok(await addsKey(cluster, id))
+})
+
+test('a majority of such volumes binds the cluster, whose data can be deleted', async () => {
+  const cluster = await filled(3)
+  for (const id of [1, 2]) cluster.restartOn(id, SMALL_MIB)
+  await cluster.run(2000)
+  assert.not.ok(await addsKey(cluster, 0))
+  for (let key = 0; key < 20; key++) assert.ok(await cluster.write(key % 3, deleteCommand(`key ${key}`)))
+  assert.ok(await addsKey(cluster, 0))
+})
+
+test('a member that has no space for a checkpoint is told to grow, and then catches up', async () => {
+  const cluster = await filled(3)
+  const two = cluster.replica(2)
+  two.crash()
+  cluster.startLoad([0], 500)
+  await cluster.until('a rollover', () => cluster.replica(0).epoch > 0)
+  await cluster.converge()
+  cluster.restartOn(2, 4)
+  await cluster.until('it says why', () => /enlarge the volume/.test(String(two.runner?.notReady?.text)))
+  two.directory.space.resize(16 * MIB)
+  await cluster.until('it catches up', () => two.ready)
+})
+
+for (const [remedy, apply] of Object.entries<(learner: SimulatedReplica, member: SimulatedReplica) => void>({
+  'its volume is enlarged': ({ directory }) => directory.space.resize(12 * MIB),
+  'its limit is explicit': ({ runner }) => runner?.shared.memoryLimit.setOwn(MIB),
+  'the cluster has no higher limit': (_, { runner }) => runner?.shared.memoryLimit.setOwn(MIB),
+})) {
+  test(`a learner is refused until ${remedy}`, async () => {
+    const cluster = await filled(3)
+    const [{ world }, zero, learner] = [cluster, cluster.replica(0), await learnerOn(cluster, SMALL_MIB)]
+    const { address } = learner
+    assert.is(await settled(world, zero.change({ kind: 'add', address })), 'bad_change')
+    assert.is(await settled(world, zero.change({ kind: 'replace', id: 2, address }, true)), 'bad_change')
+    apply(learner, zero)
+    assert.is(await settled(world, zero.change({ kind: 'add', address })), null)
+  })
+}
+
+test('a learner behind a slow link is given up before it stops the writes of its sender', async () => {
+  const cluster = await filled(3)
+  const { id, address } = await learnerOn(cluster, 16)
+  cluster.bandwidths.set(id, 10)
+  cluster.startLoad([0, 1], 300)
+  const change = cluster.replica(0).change({ kind: 'add', address })
+  await cluster.run(20_000)
+  assert.is(await settled(cluster.world, change), 'unreachable')
+})
+
+test.run()
