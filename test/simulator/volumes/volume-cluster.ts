@@ -12,7 +12,7 @@ export const MIB = 2 ** 20
 
 const SMALL_EVERY_MS = 1000
 
-/** Overwrites may be throttled, and one of them takes the credit of up to 5 s on the smallest volume. */
+/** Overwrites may be throttled, and one of them takes the credit of up to 4 s on the smallest volume. */
 const MAX_GAP_MS = { 'small write': 5000, deletion: 5000, overwrite: 10_000 }
 
 /** Simulated members with the key-value store, on volumes that only their own files fill. */

@@ -11,7 +11,7 @@ export interface WeakMember {
   readonly fullness: number
   readonly valueBytes: number
   /**
-   * It `returns` after a rollover over a link with a tenth of the write rate, or such a link `slows` it while it is up,
+   * It `returns` after a rollover over a slow link, or such a link `slows` it while it is up,
    * or it `shrinks`: it restarts on a volume that is too small for the data.
    */
   readonly event: 'returns' | 'slows' | 'shrinks'
@@ -20,18 +20,21 @@ export interface WeakMember {
   readonly afterMs: number
 }
 
-/** Clients write the journal's share of the weak member in this time, as 4 MB/s do on a volume of 512 MiB. */
-const FILL_MS = 32_000
+/** Clients write the journal's share of the weak member in this time. */
+const FILL_MS = 12_000
+
+/** A slow link takes longer than that for a checkpoint, but delivers its chunks often enough to count as progress. */
+const SLOW_BYTES_PER_MS = 50
 
 export function drawWeakMember(seed: number): WeakMember {
   const random = stream(seed, 'weak member')
-  const smallMib = random.pick([8, 12, 16])
+  const smallMib = random.pick([16, 20, 24])
   const others = Array.from({ length: random.pick([2, 2, 4]) }, () => smallMib * random.pick([1, 1, 2, 16]))
   return {
     seed,
     volumesMib: [...others, smallMib],
     fullness: 0.5 + 0.4 * random.next(),
-    valueBytes: random.pick([3500, 15_000, 40_000]),
+    valueBytes: random.pick([4000, 20_000, 40_000, 60_000]),
     event: random.pick(['returns', 'returns', 'slows', 'shrinks'] as const),
     fate: random.pick(['killed', 'frozen', 'lives'] as const),
     afterMs: random.below(2 * FILL_MS),
@@ -49,7 +52,7 @@ export async function checkWeakMember(plan: WeakMember): Promise<void> {
   cluster.startLoad([0, 1], bytesPerMs)
 
   if (event === 'shrinks') cluster.restartOn(weak.id, 0.8 * fullness * weakMib)
-  else cluster.bandwidths.set(weak.id, bytesPerMs / 10)
+  else cluster.bandwidths.set(weak.id, SLOW_BYTES_PER_MS)
   if (event === 'returns') {
     weak.crash()
     await cluster.until('a rollover', () => cluster.replica(0).epoch > 0)
@@ -58,7 +61,7 @@ export async function checkWeakMember(plan: WeakMember): Promise<void> {
   await cluster.run(afterMs)
   if (fate === 'killed') weak.crash()
   if (fate === 'frozen') weak.run?.process.hold()
-  await cluster.run(20_000)
+  await cluster.run(FILL_MS)
 
   cluster.bandwidths.clear()
   weak.directory.space.resize(weakMib * MIB)
