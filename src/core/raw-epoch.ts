@@ -96,10 +96,20 @@ export class RawEpoch {
     this.#options = options
     this.core = core
     for (const part of parts) core.restore(part)
-    for (const [at, value] of values.entries())
+    // A later commit need not depend on a truncated instance, so only the records order them (protocol.md §10).
+    this.#executeReplayed()
+    for (const [at, value] of values.entries()) {
       decodeRecords(value, options.members, (record, index) => core.replay(record as CoreRecord, at + 1, index))
+      this.#executeReplayed()
+    }
     core.markBootstrapped()
     core.start(values.length, nowMs)
+  }
+
+  #executeReplayed(): void {
+    if (this.isClosed) return
+    this.flush()
+    this.execute()
   }
 
   get pending(): number {

@@ -248,6 +248,8 @@ export class RawNode {
     this.#turnMs = epoch.core.nowMs
     if (this.#firstEpoch === Number.POSITIVE_INFINITY && this.#turnMs >= this.#rejoinAskMs) this.#askToRejoin()
     if (this.#offer !== null && isExpired(this.#offer, this.#turnMs)) this.#offer = null
+    // A replay may have closed the epoch.
+    if (mayChangeState && epoch.isClosed) this.#askForSnapshot()
     if (this.#isSilent) return
     epoch.core.tick(this.#turnMs)
     // The backlog must hold the commands that arrive while a member fetches the state.
@@ -255,10 +257,13 @@ export class RawNode {
     epoch.flush()
     if (!mayChangeState) return
     epoch.execute()
-    if (this.#snapshotStep === 'due' || this.#logBytesLeft < 0 || epoch.isClosed || this.#receivers.size > 0) {
-      this.#snapshotStep = 'emitted'
-      this.#newerEffects.push({ type: 'snapshot' })
-    }
+    if (this.#snapshotStep === 'due' || this.#logBytesLeft < 0 || epoch.isClosed || this.#receivers.size > 0)
+      this.#askForSnapshot()
+  }
+
+  #askForSnapshot(): void {
+    this.#snapshotStep = 'emitted'
+    this.#newerEffects.push({ type: 'snapshot' })
   }
 
   /** Advances the time, and changes the node. An error leaves it in an unknown state, so it stops the node. */

@@ -72,6 +72,7 @@ const HANDLERS: { readonly [Type in InstanceMessage['type']]: Handler<Extract<In
  * driver's entire loop is:
  *
  *     for (const part of the last checkpoint, if there is one) core.restore(part)
+ *     execute all that core.take().commits allows, here and after each value (protocol.md §10)
  *     for (const { number, value } of journal.scan(1 or the number after it)) {
  *       decode(value, (record, index) => core.replay(record, number, index))
  *     }
