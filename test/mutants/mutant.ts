@@ -12,6 +12,7 @@ import type { Patch } from '../support/patches.ts'
  * transactions while all replicas lack the agreed time for long.
  * `limits`: the key-value store has small allowances and a small memory limit.
  * `regions`: distant replicas contend for keys. `demanding`: the state machine does all that its contract permits.
+ * `stranded`: a write is recovered after an interfering one is truncated.
  */
 export type Variant =
   | 'absences'
@@ -31,6 +32,7 @@ export type Variant =
   | 'limits'
   | 'regions'
   | 'demanding'
+  | 'stranded'
 
 /**
  * The check that must kill a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing
@@ -61,6 +63,8 @@ export type Detector =
       readonly by: 'test'
       /** A path below `test/`, for defects of the protocol that no search reaches in minutes. */
       readonly file: string
+      /** Whether the file runs its loops in full. By default, only a fast one does. */
+      readonly isFull?: boolean
     }
 
 /** A possible defect: replacements in the source, and the detector that must kill it. */

@@ -12,7 +12,8 @@
  * clients that use TTLs and scripts (`withStrings`), or applications on the Redis port and the client library
  * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a
  * small memory limit (`withLimits`), some have tiny shares of memory (`withShares`), and some span regions
- * (`withRegions`). Half of the runs of the list machine get a demanding one (`withDemands`).
+ * (`withRegions`). Half of the runs of the list machine get a demanding one (`withDemands`). A few runs are replaced
+ * by one in which only the journal orders two writes (`withStrandedWrite`).
  *
  * `--only` keeps the seeds that draw two binaries (`upgrades`), clients of `collections`, any `applications`, those on
  * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, tiny `shares`, `regions`, or a
@@ -29,6 +30,7 @@ import { checkOutage, drawOutage } from './failover/failover.ts'
 import { checkLongRequest, drawLongRequest } from './failover/resending-client.ts'
 import { withLimits, withShares } from './faults/limits.ts'
 import { withRegions } from './faults/regions.ts'
+import { withStrandedWrite } from './faults/stranded.ts'
 import { drawOptions, type Options } from './options.ts'
 import { countersText, failureText, outcomeLine } from './report.ts'
 import { SCENARIOS } from './scenarios/list.ts'
@@ -80,6 +82,7 @@ const VARIANTS = [
   withRegions,
   withDemands,
   withShares,
+  withStrandedWrite,
 ]
 
 /** Most runs reach these paths. If this many seeds all miss one, the simulator is broken. */

@@ -46,6 +46,10 @@ export class Cluster {
   maxMessageBytes = 64_000
   /** The values of the commands that any host has applied. */
   readonly applied = new Set<number>()
+  /** The hash that each of them has given its key. */
+  readonly hashes = new Map<number, number>()
+  /** Those that have given two hashes. The final states may not show that, because an install replaces a state. */
+  readonly reordered = new Set<number>()
   readonly counts = { snapshots: 0, installs: 0, crashes: 0, erasures: 0 }
 
   constructor(engines: readonly Engine[], limits: Cluster['limits'] = {}, random = new Random(1)) {
@@ -257,7 +261,11 @@ export class Host {
     this.#applied.add(value)
     this.#cluster.applied.add(value)
     const hashOf = (name: string) => this.state[name]?.[1] ?? 0
-    this.state[key] = [value, (Math.imul(hashOf(key), 1_000_003) + Math.imul(hashOf(other), 30) + value) | 0]
+    const hash = (Math.imul(hashOf(key), 1_000_003) + Math.imul(hashOf(other), 30) + value) | 0
+    const { hashes, reordered } = this.#cluster
+    if ((hashes.get(value) ?? hash) !== hash) reordered.add(value)
+    hashes.set(value, hash)
+    this.state[key] = [value, hash]
   }
 
   #respond(request: number, result: State | Outcome): void {

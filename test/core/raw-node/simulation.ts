@@ -45,7 +45,9 @@ export async function simulate(seed: number, breach?: Breach): Promise<Record<st
   const clients = new Clients(cluster)
   const erasures = breach === 'no rejoin' ? 0.01 : random.pick([0, 0.003, 0.01])
   const faults = new Faults(cluster, breach)
-  while (time.nowMs < FAULTS_MS) {
+  if (replicas === 5 && random.chance(0.5)) faults.strandWrite(clients)
+  const healMs = time.nowMs + FAULTS_MS
+  while (time.nowMs < healMs) {
     if (random.chance(0.04)) faults.inject()
     const host = random.pick(hosts)
     if (random.chance(erasures)) faults.erase()
@@ -56,16 +58,16 @@ export async function simulate(seed: number, breach?: Breach): Promise<Record<st
     cluster.run(random.pick([0, 1, 10, 50]))
   }
   faults.heal()
-  settle(cluster)
+  settle(cluster, healMs)
   // A command without keys follows all others. After the second round, no command of a crashed member is still open.
   for (let round = 0; round < 2; ) {
     const { failures } = clients
     for (const host of hosts) clients.call(host, 'everything')
-    settle(cluster)
+    settle(cluster, healMs)
     if (clients.failures === failures) round++
   }
   for (const host of hosts) for (const key of KEYS) clients.read(host, key)
-  settle(cluster)
+  settle(cluster, healMs)
 
   // An unknown write that no member has applied has had no effect. Leaving it out keeps the search short.
   const history = clients.history.filter(({ input, output }) => output !== null || applied.has(input.value ?? 0))
@@ -75,15 +77,16 @@ export async function simulate(seed: number, breach?: Breach): Promise<Record<st
     clients.refused.some((value) => applied.has(value)),
     'a refused command is never applied',
   )
+  assert.equal([...cluster.reordered], [], 'interfering commands are applied in one order')
   for (const { state } of hosts) assert.equal(state, hosts[0]?.state, 'all states are equal')
   const rollovers = hosts[0]?.node?.status.epoch ?? 0
   return { ...cluster.counts, rollovers, operations: history.length, refusals: clients.refused.length }
 }
 
-function settle(cluster: Cluster): void {
+function settle(cluster: Cluster, healMs: number): void {
   do {
     cluster.run(200)
-    assert.ok(cluster.time.nowMs < FAULTS_MS + HEALING_MS, 'every request ends after the faults')
+    assert.ok(cluster.time.nowMs < healMs + HEALING_MS, 'every request ends after the faults')
   } while (cluster.hosts.some(({ node }) => node?.status.pending !== 0 || node.status.isRejoining))
 }
 
@@ -102,8 +105,8 @@ class Clients {
   call(
     host: Host,
     kind = this.#random.chance(0.03) ? 'everything' : this.#random.pick(['read', 'write', 'both']),
+    key = this.#random.pick(KEYS),
   ): void {
-    const key = this.#random.pick(KEYS)
     if (kind === 'read') return this.read(host, key)
     const other = kind === 'write' ? key : this.#random.pick(KEYS)
     const value = ++this.#step
@@ -160,6 +163,34 @@ class Faults {
     if (kind === 'cut' || kind === 'mute') this.#muteMs[host.id] = time.nowMs + ms
     if (kind === 'cut' || kind === 'deaf') this.#deafMs[host.id] = time.nowMs + ms
     if (kind === 'compact') host.node?.compact()
+  }
+
+  /**
+   * Aims at two writes that only the records order (protocol.md §10). Only a witness hears the author of the first. The
+   * second is truncated before the author and a bystander crash, and the first is recovered. The clients are otherwise
+   * idle, because a write that depends on the first one would have it recovered too early.
+   */
+  strandWrite(clients: Clients): void {
+    const cluster = this.#cluster
+    const { random, hosts, delaysMs } = cluster
+    const others = [...hosts]
+    const draw = () => others.splice(random.below(others.length), 1)[0] as Host
+    const [author, witness, writer, bystander, key] = [draw(), draw(), draw(), draw(), random.pick(KEYS)]
+    cluster.run(500)
+    cluster.delaysMs = (from, to, bytes) => {
+      if (from === author.id && to !== witness.id) return []
+      return delaysMs(from, to, bytes).map((ms) => (from === witness.id ? ms + 100 : ms))
+    }
+    for (const host of [author, writer]) {
+      if (random.chance(0.3)) random.pick(hosts).node?.compact()
+      clients.call(host, random.pick(['write', 'both', 'everything']), key)
+      cluster.run(random.below(200))
+    }
+    cluster.run(1000 + random.below(1000))
+    for (const host of [author, bystander]) this.#crash(host, 2500)
+    cluster.delaysMs = delaysMs
+    cluster.run(1000 + random.below(1500))
+    this.#crash(random.pick(hosts), 1)
   }
 
   /** Erases a disk, unless those without a durable record would then not be a minority. */

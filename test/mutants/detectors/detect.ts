@@ -34,7 +34,9 @@ export async function detect({ patches, detector }: Mutant, minutes: number): Pr
     writeFileSync(join(directory, BUNDLE), await patchedSourceOf(join(ROOT, program), patchedSources(patches, ROOT)))
     const parse = detector.by === 'model-check' ? checked : simulated
     const detection =
-      detector.by === 'test' ? await tested(program, directory, minutes) : parse(await run(directory, flags, minutes))
+      detector.by === 'test'
+        ? await tested(program, directory, minutes, detector.isFull)
+        : parse(await run(directory, flags, minutes))
     if (/ is not defined$/.test(detection.verdict)) throw new Error(`invalid patch: ${detection.verdict}`)
     return detection
   } finally {
@@ -63,12 +65,17 @@ async function run(directory: string, flags: readonly string[], minutes: number)
 }
 
 /** Runs a test file up to its first failing test. A file that crashes or hangs proves nothing. */
-async function tested(file: string, directory: string, minutes: number): Promise<Detection> {
+async function tested(
+  file: string,
+  directory: string,
+  minutes: number,
+  isFull = tierOf(file) === 'fast',
+): Promise<Detection> {
   const runner = (await moduleOf(join(ROOT, 'test/runner/file-main.ts'))) as string
   const child = spawn(process.execPath, [runner, file, join(directory, BUNDLE)], {
     stdio: ['ignore', 'ignore', 'inherit', 'pipe'],
     // A file that is stopped early cannot remove its temporary files. Above volume 1, it runs its loops in full.
-    env: { ...process.env, TMPDIR: directory, ...(tierOf(file) === 'fast' && { EPAXOS_VOLUME: '2' }) },
+    env: { ...process.env, TMPDIR: directory, ...(isFull && { EPAXOS_VOLUME: '2' }) },
     timeout: minutes * 60_000,
   })
   const exited = once(child, 'exit')

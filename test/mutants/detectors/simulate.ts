@@ -7,6 +7,7 @@ import { REFUSAL_MS } from '../../../src/consensus/node/clients/time/time-hold.t
 import type { ScenarioName } from '../../simulator/applications/applications.ts'
 import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
+import { strandedWrite } from '../../simulator/faults/stranded.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
 import { running } from '../../simulator/scenarios/applications.ts'
 import { FAST_CLOCK } from '../../simulator/scenarios/clients.ts'
@@ -67,6 +68,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   limits: (options) => withSmallLimits(withStrings({ ...options, machine: 'kv' })),
   regions: (options) => (options.replicas < 3 || options.replicas > 5 ? null : acrossRegions(options)),
   demanding: withRetriedCaptures,
+  stranded: strandedWrite,
   json: (drawn) => {
     const options = withApplications({ ...drawn, machine: 'list' })
     return options.machine === 'json' ? withChanges(options) : null

@@ -4,7 +4,7 @@ function mutant(name: string, source: string, from: string, to: string, test = '
   return {
     name: `RawNode: ${name}`,
     patches: [{ file: `core/${source}.ts`, from, to }],
-    detector: { by: 'test', file: `core/raw-node/${test}.test.ts` },
+    detector: { by: 'test', file: `core/raw-node/${test}.test.ts`, isFull: true },
   }
 }
 
@@ -33,6 +33,15 @@ export const RAW_NODE: readonly Mutant[] = [
   ),
   mutant('an install refuses the open proposals', 'raw-node', "close('unknown')", "close('refused')", 'raw-node'),
   mutant('the core acts as without a journal', 'raw-epoch', 'isJournaled: true', 'isJournaled: false'),
+  mutant('a replay executes only at its end', 'raw-epoch', '      this.#executeReplayed()\n', ''),
+  mutant(
+    'a replay executes the commits of its snapshot with the first record',
+    'raw-epoch',
+    'this.#executeReplayed()\n    for',
+    'for',
+    'replay',
+  ),
+  mutant('a replay executes after a rollover', 'raw-epoch', 'if (this.isClosed) return', '', 'replay'),
   mutant('instances execute after a rollover', 'raw-epoch', 'if (closes) return', 'if (closes)'),
   mutant(
     'a snapshot omits the votes',

@@ -134,6 +134,17 @@ export const TRUNCATION: readonly Mutant[] = [
     detector: { by: 'test', file: 'core/protocol/truncation/floor.test.ts' },
   },
   {
+    name: 'a replay executes only at its end',
+    patches: [
+      {
+        file: 'consensus/node/checkpoints/restore.ts',
+        from: '    while (!execute()) await pause()',
+        to: '    while (number === upTo && !execute()) await pause()',
+      },
+    ],
+    detector: { by: 'simulator', variant: 'stranded' },
+  },
+  {
     name: 'instances are truncated while a snapshot is read',
     patches: [{ file: 'core/protocol/floor.ts', from: '  if (context.openSnapshots > 0) return\n', to: '' }],
     detector: { by: 'simulator' },

@@ -1,3 +1,4 @@
+import { strandedWrite } from '../faults/stranded.ts'
 import { withRelay } from '../options.ts'
 import { crash, injected, isolate, type Scenario, scripted, sent } from './scenario.ts'
 
@@ -105,5 +106,10 @@ export const REPLICATION: readonly Scenario[] = [
     name: 'two members return after a long absence, and must vote at once',
     options: withRelay(scripted({}), false),
     reaches: ['votes of members that lag beyond the reach'],
+  },
+  {
+    name: 'a write is recovered after an interfering one is truncated, and all replicas restart',
+    options: strandedWrite(scripted({})),
+    reaches: ['decided without knowing what ran everywhere'],
   },
 ]
