@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { readdir, readFile, rename, rm, stat } from 'node:fs/promises'
+import { readdir, readFile, rename, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import {
@@ -18,7 +18,7 @@ import {
 } from '../../core/protocol/cluster-version.ts'
 import { isReadable, unreadableFormatText } from '../codec/limits.ts'
 import { type DiskJournal, FileJournal } from './file-journal.ts'
-import { makeDirectory, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
+import { exists, makeDirectory, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
 import { DEFAULT_JOURNAL, type JournalKind } from './journal.ts'
 import { DATA_FILE, LmdbJournal } from './lmdb.ts'
 import { DirectoryLock, LOCK_DIRECTORY, PREPARED_LOCK_DIRECTORY } from './lock.ts'
@@ -221,7 +221,7 @@ export class DataDirectory {
 
   /** Throws an `EpaxosError`: `corrupt`, `storage`, or `resources`. */
   openJournal(): Promise<DiskJournal> {
-    return openJournal(this.journalPath)
+    return openJournal(this.journalPath).catch((error) => Promise.reject(unusable(this.path, error)))
   }
 
   /** The path for `openCheckpoints`. */
@@ -277,7 +277,7 @@ async function refuseForeign(path: string): Promise<void> {
  */
 export async function readIdentity(path: string): Promise<IdentityFile | null> {
   const file = join(path, IDENTITY_FILE)
-  if (!(await exists(file))) return null
+  if (!exists(file)) return null
   const text = await readFile(file, 'utf8')
   let identity: Partial<Record<keyof IdentityFile, unknown>> | null
   try {
@@ -325,7 +325,7 @@ async function refuseUsed(path: string): Promise<void> {
 }
 
 async function create(path: string, owner: Owner, kind: JournalKind, origin?: string): Promise<IdentityFile> {
-  if (await exists(join(path, JOURNAL))) {
+  if (exists(join(path, JOURNAL))) {
     throw foreign(path, `has a journal but no ${IDENTITY_FILE}: a replica that lost its identity must not vote again`)
   }
   const journal = join(path, NEW_JOURNAL)
@@ -354,7 +354,7 @@ async function writeIdentity(path: string, identity: IdentityFile): Promise<void
 /** Renames the new journal to its final name, unless that has been done. */
 async function finishCreation(path: string): Promise<void> {
   if (journalIn(join(path, JOURNAL)) !== null) return
-  if (!(await exists(join(path, NEW_JOURNAL)))) {
+  if (!exists(join(path, NEW_JOURNAL))) {
     const message = `the journal of ${path} is missing: a replica that lost its votes must not vote again`
     throw new EpaxosError(ErrorCode.corrupt, message)
   }
@@ -388,16 +388,6 @@ function refuseOld(path: string, format: number): void {
   throw foreign(path, `has format ${format}, but the oldest supported is ${OLDEST_MEMBER_FORMAT}: ${todo}`)
 }
 
-async function exists(path: string): Promise<boolean> {
-  try {
-    await stat(path)
-    return true
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
-    throw error
-  }
-}
-
 function full(path: string, why: string): EpaxosError {
   return new EpaxosError(ErrorCode.diskFull, `the disk of ${path} is full: ${why}`)
 }
@@ -418,8 +408,8 @@ const IMPLEMENTATIONS = { file: FileJournal, lmdb: LmdbJournal } as const
 
 /** Detects the journal implementation in a directory; null if there is no journal. */
 export function journalIn(path: string): JournalKind | null {
-  if (!existsSync(path)) return null
-  if (existsSync(join(path, DATA_FILE))) return 'lmdb'
+  if (!exists(path)) return null
+  if (exists(join(path, DATA_FILE))) return 'lmdb'
   return hasSegments(path) ? 'file' : null
 }
 

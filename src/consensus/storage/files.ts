@@ -19,6 +19,11 @@ export function makeDirectory(path: string): void {
   }
 }
 
+/** Unlike `existsSync`, throws if the lookup fails: a file that seems to be missing would count as corruption. */
+export function exists(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false }) !== undefined
+}
+
 function isDirectory(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false
 }

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs'
 import { readdir, rename, rm } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { RootDatabase } from 'lmdb'
@@ -18,7 +17,7 @@ import {
   reasonOf,
   storageError,
 } from './environment.ts'
-import { makeDirectory, syncDirectory } from './files.ts'
+import { exists, makeDirectory, syncDirectory } from './files.ts'
 
 /** The name prefix of an incomplete checkpoint. */
 const UNFINISHED = '.unfinished-'
@@ -93,7 +92,7 @@ class CheckpointDirectories implements RecordFiles {
     try {
       if (purpose !== 'opened') makeDirectory(path)
       const prepare = purpose === 'opened' ? checkDataFile : recoverDataFile
-      if (existsSync(dataFile)) prepare('checkpoint', dataFile)
+      if (exists(dataFile)) prepare('checkpoint', dataFile)
       else if (purpose === 'opened') throw new EpaxosError(ErrorCode.corrupt, `${dataFile} is missing`)
       return new Environment(path)
     } catch (error) {

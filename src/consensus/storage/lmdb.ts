@@ -1,4 +1,4 @@
-import { existsSync, statSync } from 'node:fs'
+import { statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import type { Database, RootDatabase } from 'lmdb'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -16,7 +16,7 @@ import {
   storageError,
 } from './environment.ts'
 import { DiskJournal, failureOf } from './file-journal.ts'
-import { makeDirectory, syncDirectory } from './files.ts'
+import { exists, makeDirectory, syncDirectory } from './files.ts'
 import type { Numbered } from './segment.ts'
 import type { JournalGroup } from './segment-format.ts'
 import { type OpenFile, openFile } from './space.ts'
@@ -80,7 +80,7 @@ export class LmdbJournal extends DiskJournal {
       await loadLmdb()
       makeDirectory(path)
       const dataFile = join(path, DATA_FILE)
-      if (existsSync(dataFile)) recoverDataFile('journal', dataFile)
+      if (exists(dataFile)) recoverDataFile('journal', dataFile)
       const journal = new LmdbJournal(path)
       await syncDirectory(path)
       await syncDirectory(dirname(path))
