@@ -296,10 +296,11 @@ export class FileJournal extends DiskJournal {
   static async open(directory: string, options: FileJournalOptions = {}): Promise<FileJournal> {
     const path = resolve(directory)
     const { isFlushed = needsFlush() } = options
+    let segments: Segment[] = []
     try {
       makeDirectory(path)
       const segmentBytes = options.segmentBytes ?? (await segmentBytesFor(path))
-      const segments = readSegments(path, false)
+      segments = readSegments(path, false)
       // Segments after the last write are empty, except for the remains of a torn write.
       segments.splice(Math.max(1, segments.findLastIndex(({ last }) => last !== null) + 1))
       const isNew = segments.length === 0
@@ -310,6 +311,7 @@ export class FileJournal extends DiskJournal {
       await syncDirectory(dirname(path))
       return new FileJournal(path, segments, { segmentBytes, isFlushed }, isNew)
     } catch (error) {
+      await segments.at(-1)?.close()
       throw storageError(`failed to open journal ${path}`, error)
     }
   }

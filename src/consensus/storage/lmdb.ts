@@ -76,16 +76,18 @@ export class LmdbJournal extends DiskJournal {
   static async open(directory: string): Promise<LmdbJournal> {
     const path = resolve(directory)
     checkAddressSpace('the journal', freeAddressSpace())
+    let journal: LmdbJournal | undefined
     try {
       await loadLmdb()
       makeDirectory(path)
       const dataFile = join(path, DATA_FILE)
       if (exists(dataFile)) recoverDataFile('journal', dataFile)
-      const journal = new LmdbJournal(path)
+      journal = new LmdbJournal(path)
       await syncDirectory(path)
       await syncDirectory(dirname(path))
       return journal
     } catch (error) {
+      await journal?.close()
       throw storageError(`failed to open journal ${path}`, error)
     }
   }
