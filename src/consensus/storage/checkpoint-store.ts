@@ -11,6 +11,9 @@ import type {
   CheckpointWriter,
 } from './checkpoints.ts'
 
+/** A checkpoint has its final name, but the name is not known to be durable. A restart may or may not find it. */
+export class CheckpointInDoubt extends EpaxosError {}
+
 interface Opened {
   readonly file: RecordFile
   readers: number

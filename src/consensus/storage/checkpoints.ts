@@ -89,7 +89,7 @@ export interface CheckpointWriter {
    * {@link CheckpointStore.latest}, and the previous one is removed.
    *
    * @param journal the journal number for the header, if it was unknown at the start
-   * @throws EpaxosError `storage`: abandon it then
+   * @throws EpaxosError `storage`: abandon it then. After a `CheckpointInDoubt`, a restart may still find it.
    */
   finish(journal?: number): Promise<void>
   /** Removes what was written, unless it is finished. Never rejects. */

@@ -1,10 +1,11 @@
+import { existsSync } from 'node:fs'
 import { readdir, rename, rm } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { RootDatabase } from 'lmdb'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { freeAddressSpace } from '../system/limits.ts'
 import type { NumberedRecord, RecordFile, RecordFiles } from './checkpoint-format.ts'
-import { FileCheckpoints } from './checkpoint-store.ts'
+import { CheckpointInDoubt, FileCheckpoints } from './checkpoint-store.ts'
 import type { CheckpointOrigin, CheckpointStore } from './checkpoints.ts'
 import { checkDataFile, recoverDataFile } from './datafile.ts'
 import {
@@ -61,6 +62,8 @@ function originOf(name: string): CheckpointOrigin | null {
 class CheckpointDirectories implements RecordFiles {
   readonly #path: string
   readonly #complete: Set<number>
+  /** These count as complete only beside a later checkpoint, so that they are removed like other old ones. */
+  readonly #inDoubt: number[] = []
   received: CheckpointOrigin | null
 
   constructor(path: string, names: readonly string[]) {
@@ -105,9 +108,12 @@ class CheckpointDirectories implements RecordFiles {
       await syncDirectory(this.#unfinished(number))
       await rename(this.#unfinished(number), this.#finished(number))
       await syncDirectory(this.#path)
-      this.#complete.add(number)
+      for (const named of [...this.#inDoubt.splice(0), number]) this.#complete.add(named)
     } catch (error) {
-      throw storageError(`failed to finish checkpoint ${this.#finished(number)}`, error)
+      const failure = storageError(`failed to finish checkpoint ${this.#finished(number)}`, error)
+      if (existsSync(this.#unfinished(number))) throw failure
+      this.#inDoubt.push(number)
+      throw new CheckpointInDoubt(failure.code, failure.message, { cause: error })
     }
   }
 

@@ -105,7 +105,7 @@ export interface FinalFields extends Pick<WriteOptions, 'journal'> {
 /**
  * Writes a complete checkpoint, spread over turns. At the end it atomically becomes the newest one in the directory.
  * Rejects, and changes nothing, with an `EpaxosError`: `storage`, `corrupt` if the contents cannot be read, or the
- * error of `throwIfAborted`.
+ * error of `throwIfAborted`. Only a `CheckpointInDoubt` may have changed the directory.
  */
 export async function writeCheckpoint(options: WriteOptions): Promise<void> {
   const { store, core, state, journal, seal, clock, throwIfAborted } = options

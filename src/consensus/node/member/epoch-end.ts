@@ -8,6 +8,7 @@ import { pause } from '../../base/clock.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { encodeReconfigure } from '../../execution/groups.ts'
 import { onlyStatus, Status } from '../../execution/results.ts'
+import { CheckpointInDoubt } from '../../storage/checkpoint-store.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import { knownTo } from '../../transport/transport.ts'
@@ -165,8 +166,9 @@ export class EpochEnd {
           throwIfAborted: () => this.#assertRunning(),
         })
       } catch (error) {
+        // A checkpoint in doubt may have ended the epoch, so neither a record nor a second attempt may follow it.
+        if (this.#stopped || !(error instanceof EpaxosError) || error instanceof CheckpointInDoubt) throw error
         this.#member.freeze(false)
-        if (this.#stopped || !(error instanceof EpaxosError)) throw error
         logger.error({ error: error.message }, 'failed to write the checkpoint for a membership change; retrying')
         await pause(clock, RETRY_MS)
       }
