@@ -207,7 +207,7 @@ export abstract class DiskJournal implements Journal {
     this.#savedTrim = trim
     this.#isWriting = false
     this.#writeNext()
-    if (values.length > 0) this.#onDurable(this.#durable)
+    if (values.length > 0 && this.#state === 'open') this.#onDurable(this.#durable)
     this.#settled()
   }
 
@@ -218,10 +218,15 @@ export abstract class DiskJournal implements Journal {
       setTimeout(() => this.#write(group), RETRY_MS)
       return
     }
-    this.#state = 'failed'
     this.#isWriting = false
-    this.#onFailed(failureOf(error))
+    this.fail(failureOf(error))
     this.#settled()
+  }
+
+  protected fail(error: EpaxosError): void {
+    if (this.#state !== 'open') return
+    this.#state = 'failed'
+    this.#onFailed(error)
   }
 }
 

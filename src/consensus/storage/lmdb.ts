@@ -33,6 +33,9 @@ const CUT_KEY = 0
  */
 const READERS_MS = 1000
 
+/** LMDB refuses all reads with this code after a failed write of its meta page. That commit reports the reason. */
+const MDB_PANIC = -30795
+
 /** The subset of LMDB's environment statistics that is used here. */
 interface Stats {
   readonly entryCount: number
@@ -121,14 +124,24 @@ export class LmdbJournal extends DiskJournal {
   }
 
   protected get size(): number {
-    return sizeOr(0, () => {
+    return this.#sizeOr(0, () => {
       const { lastPageNumber, pageSize } = this.#stats
       return (lastPageNumber + 1) * pageSize
     })
   }
 
   override bytesFrom(number: number): number {
-    return sizeOr(this.bytes, () => super.bytesFrom(number))
+    return this.#sizeOr(this.bytes, () => super.bytesFrom(number))
+  }
+
+  /** Timers and metrics ask for sizes, and must not throw. A failed read stops the journal instead. */
+  #sizeOr(fallback: number, read: () => number): number {
+    try {
+      return read()
+    } catch (error) {
+      if ((error as { code?: unknown }).code !== MDB_PANIC) this.fail(storageError('failed to read the journal', error))
+      return fallback
+    }
   }
 
   protected offsetOf(number: number): number {
@@ -165,7 +178,10 @@ export class LmdbJournal extends DiskJournal {
   }
 
   protected write(group: JournalGroup, done: (error: unknown) => void): void {
-    this.#commit(group).then(() => done(null), done)
+    // After a trim, `done` reads from LMDB, which may fail too.
+    this.#commit(group)
+      .then(() => done(null))
+      .catch(done)
   }
 
   async #commit({ values, first, offset, trim, cut }: JournalGroup): Promise<void> {
@@ -221,17 +237,5 @@ export class LmdbJournal extends DiskJournal {
     if (nowMs < this.#readersMs) return
     this.#readersMs = nowMs + READERS_MS
     this.#environment.readerCheck()
-  }
-}
-
-/**
- * After a failed write of its meta page, LMDB refuses all reads, even before that commit is rejected. Timers and
- * metrics still ask for sizes, and must not throw: the rejection stops the replica.
- */
-function sizeOr(fallback: number, read: () => number): number {
-  try {
-    return read()
-  } catch {
-    return fallback
   }
 }

@@ -8,6 +8,7 @@ import { DATA_FILE, LmdbJournal } from '../../../src/consensus/storage/lmdb.ts'
 import { requiring } from '../../support/requirements.ts'
 import { throws } from '../../support/throws.ts'
 import { text, watchDurable } from './compliance.ts'
+import { failing } from './injection.ts'
 import { withDirectory } from './processes.ts'
 
 const test = suite('the LMDB journal after a failed commit')
@@ -64,5 +65,27 @@ onLinux('a read reports the failure of the storage, not corruption', () =>
     throws(() => [...journal.scan(1)], ['storage', /MDB_PANIC/])
   }),
 )
+
+const READS: Record<string, (journal: LmdbJournal) => void> = {
+  'for a size': (journal) => assert.is(journal.bytesFrom(2), journal.bytes),
+  'after a trim': (journal) => journal.trim(2),
+}
+
+for (const [name, read] of Object.entries(READS)) {
+  test(`any other error of a read ${name} stops the journal`, () =>
+    withDirectory(async (directory) => {
+      const journal = await LmdbJournal.open(directory)
+      const watch = watchDurable(journal)
+      for (const value of 'abc') await watch.reached(journal.append(text(value)))
+      const failures: string[] = []
+      journal.onDurable(
+        () => {},
+        ({ message }) => failures.push(message),
+      )
+      read(Object.assign(journal, { offsetOf: failing('EIO') }))
+      await journal.close()
+      assert.match(failures.join(), /^failed to \w+ the journal: EIO: injected$/)
+    }))
+}
 
 test.run()
