@@ -1,11 +1,15 @@
 import { stat } from 'node:fs/promises'
 import { isReadable, unreadableFormatText } from '../../consensus/codec/limits.ts'
+import { SessionRegistry } from '../../consensus/execution/sessions.ts'
 import { epochStartOf } from '../../consensus/node/checkpoints/epoch-start.ts'
 import { POISON_REMEDY, poisonText, readPoison } from '../../consensus/node/checkpoints/poison.ts'
+import { wrongEpoch } from '../../consensus/node/checkpoints/restore.ts'
 import { BackupFile } from '../../consensus/storage/backup-file.ts'
+import { INITIAL_STATE } from '../../consensus/storage/directory.ts'
 import { InspectedDirectory } from '../../consensus/storage/inspected.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { decodeRecords } from '../../core/codec/core.ts'
+import { decodeCoreSnapshot } from '../../core/codec/core-snapshot.ts'
 import { clusterVersionOf } from '../../core/protocol/cluster-version.ts'
 import { initialMembership, type Membership } from '../../core/protocol/membership.ts'
 import { type JournalRecord, RecordType } from '../../core/protocol/records.ts'
@@ -128,8 +132,8 @@ class DirectoryScan {
   readonly #initialMembers: Membership
   /** The membership in the epoch of the newest checkpoint; null in epoch 0. */
   members: Membership | null = null
-  /** Journal entries up to this number belong to earlier epochs. */
-  #earlier = 0
+  /** The epochs that a start replays, each with the number of the journal entry that precedes it. */
+  #epochs: { readonly after: number; readonly members: Membership }[]
   /** The known peers, each with its latest recorded start number. */
   readonly #peers = new Map<number, { readonly id: number; readonly incarnation: string; readonly start: number }>()
   /** Peers that have recorded the same set of members as this replica. */
@@ -141,6 +145,7 @@ class DirectoryScan {
     // A learner that never became a member has no member count.
     const addresses = Array.from({ length: Math.max(1, replicas) }, (_, id) => `replica-${id}:1`)
     this.#initialMembers = initialMembership(addresses, { clusterVersion })
+    this.#epochs = [{ after: 0, members: this.#initialMembers }]
   }
 
   get peers() {
@@ -154,14 +159,19 @@ class DirectoryScan {
       const reader = this.#directory.checkpoint(number)
       const { header } = reader
       const start = epochStartOf(reader)
+      const members = start?.members ?? this.#initialMembers
       if (start !== null) {
-        this.members = start.members
-        this.#earlier = header.journal
+        this.members = members
+        this.#epochs = [...(header.withoutState ? this.#epochs : []), { after: header.journal, members }]
       }
       const sections = reader.sections.map(({ name, bytes }) => ({ name, bytes }))
       // Each chunk is checked when it is read.
       for (const { name } of sections) for (const _ of reader.chunks(name));
-      this.#decode(Buffer.concat([...reader.chunks('members')]))
+      decodeRecords(Buffer.concat([...reader.chunks('members')]), members, (record) => this.#note(record))
+      for (const _ of decodeCoreSnapshot(reader.chunks('core'), members));
+      // The sessions are loaded as a whole, and must not take the memory of a running replica.
+      if (!header.withoutState && !this.#directory.inUse)
+        for (const _ of new SessionRegistry().beginRestore(reader.chunks('sessions')).steps);
       return [{ number, header, sections }]
     })
   }
@@ -176,30 +186,45 @@ class DirectoryScan {
         else if (number !== last + 1) this.#report(`journal entries ${last + 1} to ${number - 1} are missing`)
         last = number
         bytes += value.length
-        if (number <= this.#earlier) continue
-        this.#try(undefined, () => this.#decode(value, counts), `journal entry ${number}: `)
+        this.#try(undefined, () => this.#decode(number, value, counts), `journal entry ${number}: `)
       }
     })
     const records = RECORD_NAMES.map(([type, name]) => [name, counts.get(type) ?? 0] as const)
     return { first, last, bytes, records: Object.fromEntries(records) }
   }
 
-  /** A restart needs a whole checkpoint and all of the journal after it. */
-  checkContinuity(checkpoints: readonly CheckpointContents[], { first, last }: Contents['journal']): void {
-    const newest = checkpoints.at(-1)
-    const before = newest?.header.journal ?? 0
-    const beganEmpty = newest !== undefined || this.#directory.identity.origin === undefined
-    if (first <= before + 1 && last >= before && beganEmpty) return
-    const start = newest === undefined ? 'there is no checkpoint' : `the last checkpoint is as of entry ${before}`
-    this.#report(`the journal has entries ${first} to ${last}, but ${start}`)
+  /** A restart needs a state, a checkpoint for each later epoch, and all of the journal after that state. */
+  checkContinuity(checkpoints: readonly CheckpointContents[], { first: stored, last }: Contents['journal']): void {
+    const { identity, cut } = this.#directory
+    const headers = checkpoints.map(({ header }) => header)
+    const at = headers.findLastIndex(({ withoutState }) => !withoutState)
+    const [state, first, end] = [headers[at], Math.max(stored, cut), headers.at(-1)?.journal ?? 0]
+    const { epoch = 0, journal: before = 0 } = state ?? {}
+    const stray = headers.slice(at + 1).find((header, i) => header.epoch !== epoch + 1 + i)
+    if (stray !== undefined) this.#report(`the state before epoch ${stray.epoch} is not from epoch ${stray.epoch - 1}`)
+    if (identity.replicas === 0 && epoch === 0 && last + headers.length > 0)
+      this.#report('this replica was a member, but its checkpoint is corrupt or missing')
+    else if (first > before + 1 || last < end || (state === undefined && identity.origin !== undefined)) {
+      const start = state
+        ? `a checkpoint is as of entry ${last < end ? end : before}`
+        : 'there is no checkpoint with state'
+      this.#report(`the journal has entries ${stored && first} to ${last}, but ${start}`)
+    } else if (state === undefined && last > 0 && !identity.machineKind) {
+      this.#try(undefined, () => {
+        const initial = this.#directory.checkpoint(1, INITIAL_STATE)
+        for (let index = 0; index < initial.chunkCount; index++) initial.chunk(index)
+      })
+    }
   }
 
-  #decode(value: Uint8Array, counts = new Map<number, number>()): void {
-    const handle = (record: JournalRecord) => {
+  #decode(number: number, value: Uint8Array, counts: Map<number, number>): void {
+    const members = this.#epochs.findLast(({ after }) => after < number)?.members
+    if (members === undefined) return
+    decodeRecords(value, members, (record) => {
+      if ('epoch' in record && record.epoch !== members.epoch) throw wrongEpoch(record.epoch, number, members)
       counts.set(record.type, (counts.get(record.type) ?? 0) + 1)
       this.#note(record)
-    }
-    decodeRecords(value, this.members ?? this.#initialMembers, handle)
+    })
   }
 
   #note(record: JournalRecord): void {

@@ -31,7 +31,7 @@ export const LEARNER_ID = -1
 
 export const JOURNAL = 'journal'
 export const CHECKPOINTS = 'checkpoints'
-const INITIAL_STATE = 'initial-state'
+export const INITIAL_STATE = 'initial-state'
 /** The journal of a directory that has no identity yet. */
 const NEW_JOURNAL = '.new-journal'
 

@@ -18,7 +18,7 @@ import {
 } from './datafile.ts'
 import { CHECKPOINTS, type IdentityFile, JOURNAL, journalIn, readIdentity } from './directory.ts'
 import { owned, storageError } from './environment.ts'
-import { DATA_FILE } from './lmdb.ts'
+import { CUT_KEY, DATA_FILE } from './lmdb.ts'
 import { isLocked } from './lock.ts'
 import { readValues } from './segment.ts'
 
@@ -187,6 +187,8 @@ export class InspectedDirectory {
   readonly identity: IdentityFile
   /** Whether a running replica is using the directory. */
   readonly inUse: boolean
+  /** The cut point of the journal, once {@link journal} has been read to its end. */
+  cut = 1
   readonly #readers: DataReader[] = []
 
   private constructor(path: string, identity: IdentityFile, inUse: boolean) {
@@ -215,9 +217,13 @@ export class InspectedDirectory {
   *journal(): Iterable<{ readonly number: number; readonly value: Uint8Array }> {
     const path = join(this.path, JOURNAL)
     try {
-      if (journalIn(path) === 'file') return yield* readValues(path, this.inUse)
-      const reader = this.#open('journal', path, 'journal')
-      for (const { key, value } of reader.records(1)) yield { number: key, value: value.subarray(VERSION_BYTES) }
+      if (journalIn(path) === 'file') this.cut = yield* readValues(path, this.inUse)
+      else {
+        for (const { key, value } of this.#open('journal', path, 'journal').records(CUT_KEY)) {
+          if (key === CUT_KEY) this.cut = Number(Buffer.from(value).readBigUInt64LE(VERSION_BYTES))
+          else yield { number: key, value: value.subarray(VERSION_BYTES) }
+        }
+      }
     } catch (error) {
       throw storageError(`failed to read the journal of ${this.path}`, error)
     }
@@ -237,8 +243,8 @@ export class InspectedDirectory {
   }
 
   /** Throws `corrupt` if its seal cannot be read, or `storage`. */
-  checkpoint(number: number): CheckpointReader {
-    const path = join(this.path, CHECKPOINTS, String(number))
+  checkpoint(number: number, store = CHECKPOINTS): CheckpointReader {
+    const path = join(this.path, store, String(number))
     const reader = this.#open('checkpoint', path, null)
     return new SealedReader(number, { read: (key) => reader.get(key) }, path, () => {})
   }

@@ -25,7 +25,7 @@ import { type OpenFile, openFile } from './space.ts'
 export const DATA_FILE = 'data.mdb'
 
 /** The key of the entry that stores the cut point. Values are numbered from 1. */
-const CUT_KEY = 0
+export const CUT_KEY = 0
 
 /**
  * LMDB retains all pages that a reader may still need, even a killed one. Stale readers are cleared at this interval

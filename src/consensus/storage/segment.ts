@@ -400,10 +400,11 @@ export function readSegments(directory: string, isInUse: boolean): Segment[] {
   return segments
 }
 
-/** All values of a journal, in order. Throws as {@link readSegments} does. */
-export function* readValues(directory: string, isInUse: boolean): Generator<Numbered> {
+/** Yields all values of a journal in order, and returns its cut point. Throws as {@link readSegments} does. */
+export function* readValues(directory: string, isInUse: boolean): Generator<Numbered, number> {
   const segments = readSegments(directory, isInUse)
   let next = trimOf(segments)
+  const cut = segments.findLast(({ last }) => last !== null)?.last?.cut ?? 1
   while (segments.length > 0) {
     const segment = segments.shift() as Segment
     const values = ifThere(isInUse, () => [...segment.values(Math.max(next, segment.first), segment.next)])
@@ -412,6 +413,7 @@ export function* readValues(directory: string, isInUse: boolean): Generator<Numb
     // The segment's values were trimmed meanwhile, and there may be new files.
     else segments.splice(0, segments.length, ...readSegments(directory, isInUse))
   }
+  return cut
 }
 
 /** Removes the files that are not in `segments`: trimmed, unused and unfinished ones. */

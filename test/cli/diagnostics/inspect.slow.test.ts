@@ -3,6 +3,7 @@ import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import { readSurvivor } from '../../../src/consensus/node/checkpoints/survivor.ts'
 import { DataDirectory, LEARNER_ID } from '../../../src/consensus/storage/directory.ts'
 import {
@@ -13,9 +14,11 @@ import {
 } from '../../../src/consensus/storage/journal.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
 import { encodeRecords } from '../../../src/core/codec/core.ts'
+import { encodeCoreSnapshot } from '../../../src/core/codec/core-snapshot.ts'
 import { FORMAT_VERSION } from '../../../src/core/codec/primitives/limits.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { type MemberRecord, RecordType } from '../../../src/core/protocol/records.ts'
+import { emptySnapshot, emptySnapshotHead } from '../../../src/core/protocol/snapshot.ts'
 import { Replica } from '../../../src/embedded/replica.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
@@ -52,6 +55,9 @@ async function makeDirectory(path: string, kind = DEFAULT_JOURNAL): Promise<void
   })
   const known = { ...peer, start: { number: 9, nonce: new Uint8Array(16).fill(1) } }
   await writer.append('members', encodeRecords([start(1), known, { type: RecordType.met, id: 2 }], OWN_CLUSTER_VERSION))
+  const core = emptySnapshot(emptySnapshotHead(0, OWNER.replicas))
+  for (const chunk of encodeCoreSnapshot(core, OWN_CLUSTER_VERSION)) await writer.append('core', chunk)
+  for (const chunk of new SessionRegistry().capture().chunks) await writer.append('sessions', chunk)
   await writer.append('machine', new Uint8Array(200_000).fill(0xab))
   await writer.finish()
   await trimmed(journal)
@@ -119,7 +125,7 @@ for (const kind of JOURNAL_KINDS) {
       assert.match(text.stdout, /^journal {6}entries 3 to 4, \d+ bytes$/m)
       assert.match(
         text.stdout,
-        /^checkpoints {2}1: as of entry 3, executed 5 0 2; bytes: members \d+, machine 200000$/m,
+        /^checkpoints {2}1: as of entry 3, executed 5 0 2; bytes: members \d+, (\w+ \d+, ){2}machine 200000$/m,
       )
       assert.match(text.stdout, /^corruption {3}none$/m)
       assert.equal(hashes(folder), before)

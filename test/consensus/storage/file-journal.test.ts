@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
-import { readValues } from '../../../src/consensus/storage/segment.ts'
+import { type Numbered, readValues } from '../../../src/consensus/storage/segment.ts'
 import { canRun } from '../../support/requirements.ts'
 import { journalCompliance, until, watchDurable } from './compliance.ts'
 import { testValue, withDirectory } from './processes.ts'
@@ -88,7 +88,7 @@ file('an external reader may lose files meanwhile, and then continues with the n
       await watch.reached(upTo)
     }
     await write(300)
-    const reader = readValues(directory, true)
+    const reader: Generator<Numbered> = readValues(directory, true)
     assert.is(reader.next().value?.number, 1)
     await write(600)
     journal.trim(500)

@@ -263,7 +263,7 @@ export async function replayJournal(
 }
 
 /** Each epoch starts with a checkpoint, so a replay never crosses an epoch boundary. */
-function wrongEpoch(epoch: number, number: number, members: Membership): EpaxosError {
+export function wrongEpoch(epoch: number, number: number, members: Membership): EpaxosError {
   const state = `the state before it is from epoch ${members.epoch}`
   return new EpaxosError(ErrorCode.corrupt, `journal entry ${number} is from epoch ${epoch}, but ${state}`)
 }
