@@ -87,7 +87,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     this.#disk = disk
     this.#runner = createRunner(parts, (error) => {
       this.#failure = error
-      void this.close().finally(() => options.onFailure(error))
+      void Promise.allSettled([this.close()]).then(() => options.onFailure(error))
     })
     this.#service = new ReplicaService(this.#runner, { ...options, security, server: server.kind })
     this[CALLS] = new LocalCalls({

@@ -47,3 +47,7 @@ export function guardedLogger(given: Logger | undefined): Logger {
   }
   return { info: guarded('info'), warn: guarded('warn'), error: guarded('error') }
 }
+
+export function logFatal(logger: Logger, { code = 'internal', message, stack }: Error & { code?: unknown }): void {
+  logger.error({ code, error: message, stack }, 'fatal error; stopping the replica')
+}

@@ -6,6 +6,7 @@ import type { MachineGate } from '../../execution/machine-gate.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointReader, CheckpointStore, CheckpointWriter } from '../../storage/checkpoints.ts'
+import { guarded } from '../base/guard.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup-barrier.ts'
@@ -513,7 +514,7 @@ export class Checkpointer implements TurnPart {
     this.#options.core.afterDurable(writing.number, () => {
       if (this.#writing !== writing) return
       writing.writer.finish().then(
-        () => this.#finished(writing),
+        guarded(this.#options.failed, () => this.#finished(writing)),
         (error) => this.#giveUp(writing, error as Error),
       )
     })

@@ -16,6 +16,7 @@ import type {
   TransportHandlers,
   Verdict,
 } from '../../transport/transport.ts'
+import { guarded } from '../base/guard.ts'
 import type { Listeners } from '../base/listeners.ts'
 import { memberWith } from '../checkpoints/epoch-start.ts'
 import { Refusals } from '../identity/handshakes.ts'
@@ -55,16 +56,18 @@ export class EpochLinks {
     this.#node = options.node
   }
 
-  /** The callbacks for the transport. */
-  readonly handlers: TransportHandlers = {
-    frame: (from, bytes) => this.#receive(from, bytes),
-    receiving: (from) => this.#node.linked.get(from) === true && this.#node.member?.receiving(from),
-    handshakeState: () => this.#handshakeState,
-    admit: (peer, claim, dialled, as) => this.#admit(peer, claim, dialled, as),
-    refused: (...refusal) => this.#refused(...refusal),
-    up: (peer, identity) => this.#up(peer, identity),
-    down: (peer) => this.#down(peer),
-    dropped: (reason, what) => this.#node.member?.drops.add(reason, what),
+  /** Returns the callbacks for the transport, which pass exceptions to `fail`. It handles those of a handshake. */
+  handlers(fail: (error: Error) => void): TransportHandlers {
+    return {
+      frame: guarded(fail, this.#receive.bind(this)),
+      receiving: guarded(fail, (from) => this.#node.linked.get(from) === true && this.#node.member?.receiving(from)),
+      handshakeState: () => this.#handshakeState,
+      admit: (peer, claim, dialled, as) => this.#admit(peer, claim, dialled, as),
+      refused: guarded(fail, this.#refused.bind(this)),
+      up: guarded(fail, this.#up.bind(this)),
+      down: guarded(fail, this.#down.bind(this)),
+      dropped: guarded(fail, (reason, what) => this.#node.member?.drops.add(reason, what)),
+    }
   }
 
   /**

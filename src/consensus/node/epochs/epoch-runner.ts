@@ -1,4 +1,4 @@
-import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import { asError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Engine } from '../../../core/engine/engine.ts'
 import { loadEngine } from '../../../core/engine/index.ts'
 import { isSameClusterVersion } from '../../../core/protocol/cluster-version.ts'
@@ -10,7 +10,9 @@ import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import { type Identity, knownTo, type MemberIdentity } from '../../transport/transport.ts'
 import { Drain } from '../base/drain.ts'
+import { guarded, guardedClock } from '../base/guard.ts'
 import { Listeners } from '../base/listeners.ts'
+import { logFatal } from '../base/logger.ts'
 import { MaxAllowances } from '../base/max-allowances.ts'
 import type { NotReady } from '../base/not-ready.ts'
 import { type Backup, type ChangeRequest, UPGRADE_AFTER_MS } from '../base/requests.ts'
@@ -68,7 +70,7 @@ export class EpochRunner {
   #stopMountWatch = () => {}
 
   constructor(given: EpochRunnerOptions<StateMachine>) {
-    const options = { ...given, machine: new MachineGate(given.machine) }
+    const options = { ...given, machine: new MachineGate(given.machine), clock: guardedClock(this.#abort, given.clock) }
     this.#options = options
     const { identity, machine, journal, clock, logger, upgradeAfterMs: afterMs = UPGRADE_AFTER_MS } = options
     const node = new NodeState(identity)
@@ -157,7 +159,7 @@ export class EpochRunner {
       const mayBootstrap = this.#options.bootstrapGuard?.initialMember !== null
       const isNamed = this.node.member !== null && this.node.member.handshakes.handshakeState.clusterId !== null
       if (!mayBootstrap && this.node.member !== null && !isNamed) await this.#wait()
-      await transport.start(this.#links.handlers)
+      await transport.start(this.#links.handlers(this.#abort))
       // After a close, nothing would stop the timers below.
       if (this.node.isClosing) return
       this.node.bootstrapGuard?.begin(this.node.member === null)
@@ -220,7 +222,17 @@ export class EpochRunner {
     if (this.#failed) return
     this.#failed = true
     this.#notifyEpochWaiters()
-    this.#options.failed(error)
+    // An exception of the callback becomes an unhandled rejection, which no guard can hide.
+    void new Promise(() => this.#options.failed(error))
+  }
+
+  /** Stops the replica after an exception that no part has handled. Its state may be inconsistent. */
+  readonly #abort = (thrown: unknown): void => {
+    const [error, { member, joining }] = [asError(thrown), this.node]
+    joining?.stop()
+    if (member !== null && member.state.phase !== 'failed') member.fail(error)
+    else logFatal(this.#options.logger, error)
+    this.#fail(error)
   }
 
   #make(engine: Engine, startNonce: Uint8Array, sessions: SessionRegistry | null): Member {
@@ -258,7 +270,7 @@ export class EpochRunner {
   #advance(start: EpochStart, carried: InFlight, sessions: SessionRegistry | null): void {
     this.node.beginning = this.#begin(start, sessions)
     this.node.beginning.then(
-      () => this.#resubmit(carried),
+      guarded(this.#abort, () => this.#resubmit(carried)),
       (error) => {
         this.#refuseInFlight(carried, ErrorCode.closed, 'this replica failed to start the next epoch')
         if (!this.node.isClosing) this.#fail(error as Error)

@@ -55,13 +55,12 @@ export class JoinProcess {
 
   /** Loads the checkpoint of a member, and then replicates from that member. */
   async learn(reader: CheckpointReader): Promise<void> {
-    const { machine, sessionLimits, send, clock, logger, failed } = this.#options
+    const { machine, sessionLimits, send, clock, logger } = this.#options
     this.reset()
     this.#state = await LearnerState.load(reader, {
       machine,
       send,
       clock,
-      failed,
       throwIfAborted: () => this.#assertRunning(),
       ...(sessionLimits === undefined ? {} : { sessionLimits }),
       ended: (end) => this.#enter(end, reader.header.id),

@@ -23,8 +23,6 @@ export interface LearnerStateOptions {
   readonly ended: (end: LogEnd) => void
   /** Called when the feed is gone or has nothing for this replica. The state is then useless. */
   readonly lost: () => void
-  /** Called when the state machine has thrown, which is fatal. */
-  readonly failed: (error: Error) => void
   /** Throws if the replica is closed. */
   readonly throwIfAborted: () => void
 }
@@ -147,13 +145,7 @@ export class LearnerState {
     this.#isApplying = true
     this.#options.clock.soon(() => {
       this.#isApplying = false
-      if (this.#stopped) return
-      try {
-        this.#apply()
-      } catch (error) {
-        this.stop()
-        this.#options.failed(error as Error)
-      }
+      if (!this.#stopped) this.#apply()
     })
   }
 

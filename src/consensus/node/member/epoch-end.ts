@@ -128,20 +128,23 @@ export class EpochEnd {
     }
     catchUp?.stop()
     options.listener.feed?.ends(next, incarnations.snapshot(members))
-    this.#close(next, checkpointer).then(
-      () => {
-        if (member.state.isRunning) options.ended(next)
-      },
-      (error) => {
-        if (member.state.isRunning) member.fail(error as Error)
-      },
-    )
+    this.#close(next, checkpointer)
+      .then(
+        () => {
+          if (member.state.isRunning) options.ended(next)
+        },
+        (error) => {
+          if (member.state.isRunning) throw error
+        },
+      )
+      .catch((error) => member.fail(error))
   }
 
   /**
    * Writes the closing checkpoint: the state after the component of the change, which is the initial state of the next
-   * epoch. Retries until it is complete and synced; rejects after {@link stop}. The replica keeps voting until it is
-   * nearly complete. The whole journal then belongs to the closed epoch, so the checkpoint is ordered after it.
+   * epoch. Retries until it is complete and synced; rejects after {@link stop}, or if it is in doubt. The replica keeps
+   * voting until it is nearly complete. The whole journal then belongs to the closed epoch, so the checkpoint is
+   * ordered after it.
    *
    * Clients wait during this. The state itself is therefore omitted if the last checkpoint and the journal contain it;
    * the first checkpoint that is taken in the next epoch includes it.

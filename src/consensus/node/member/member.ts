@@ -24,7 +24,8 @@ import { Executor } from '../../execution/executor.ts'
 import { RELEASED } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
 import { commandText } from '../../trace/batch-text.ts'
-import { type Logger, warn } from '../base/logger.ts'
+import { guarded } from '../base/guard.ts'
+import { type Logger, logFatal, warn } from '../base/logger.ts'
 import { DISK_FULL, type NotReady, UNDERSIZED } from '../base/not-ready.ts'
 import { BACKLOG_LIMIT_BYTES, type Backup, SESSION_TTL_MS } from '../base/requests.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
@@ -639,10 +640,7 @@ export class Member implements ServingParts, LongCommandListener {
     const error = asError(thrown)
     this.state.on('fail')
     this.#failure = error
-    this.options.logger.error(
-      { code: (error as EpaxosError).code ?? 'internal', error: error.message, stack: error.stack },
-      'fatal error; stopping the replica',
-    )
+    logFatal(this.options.logger, error)
     this.#closing ??= Promise.resolve(this.#halt())
     this.options.failed(error)
   }
@@ -665,15 +663,16 @@ export class Member implements ServingParts, LongCommandListener {
 
   #run(): void {
     const { journal, clock } = this.options
+    const fail = (error: Error) => this.fail(error)
     journal?.onDurable(
-      (upTo) => {
+      guarded(fail, (upTo) => {
         const nowMs = clock.now()
         this.outages.noticeGap(nowMs)
         this.core.advance(nowMs)
         this.core.durable(upTo)
         this.#turns.react(nowMs)
-      },
-      (error) => this.fail(error),
+      }),
+      fail,
     )
     this.#turns.start()
     this.state.on('run')
@@ -742,11 +741,7 @@ export class Member implements ServingParts, LongCommandListener {
     const { longCommands } = this
     if (longCommands.awaitsQuorum) longCommands.heard(from, nowMs)
     this.core.advance(nowMs)
-    try {
-      if (!frames.receive(from, bytes, (row, message) => this.#handleMessage(row, message))) return false
-    } catch (error) {
-      this.fail(error as Error)
-    }
+    if (!frames.receive(from, bytes, (row, message) => this.#handleMessage(row, message))) return false
     if (this.#turns.pace.alarmMs !== null) this.#turns.arm()
     else this.#turns.react(nowMs)
     return true

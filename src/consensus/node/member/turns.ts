@@ -303,14 +303,10 @@ export class Turns {
     const { core, drops, reads } = this.#member
     this.#member.outages.noticeGap(nowMs)
     this.#longCommands.discountSilence(nowMs)
-    try {
-      for (const part of this.#parts) part.poll?.(nowMs)
-      drops.outOfRange(core.counts.dropped)
-      if (reads.pending) this.arm()
-      this.turned()
-    } catch (error) {
-      this.#member.fail(error as Error)
-    }
+    for (const part of this.#parts) part.poll?.(nowMs)
+    drops.outOfRange(core.counts.dropped)
+    if (reads.pending) this.arm()
+    this.turned()
   }
 
   /** Lets the parts produce their responses, and the servers flush them. */

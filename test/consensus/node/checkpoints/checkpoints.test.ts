@@ -72,7 +72,7 @@ class Subject {
       random: Math.random,
       logger: { ...SILENT, info: log, warn: log, error: log },
       requestTimeoutMs: 5000,
-      failed: () => {},
+      failed: assert.unreachable,
     })
   }
 

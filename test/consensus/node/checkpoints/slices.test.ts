@@ -70,7 +70,7 @@ function makeMember(machine: CountingStore, disk: MemoryDisk, clock: Clock): Epo
     random: Math.random,
     logger: SILENT,
     requestTimeoutMs: 5000,
-    failed: () => {},
+    failed: assert.unreachable,
   })
 }
 

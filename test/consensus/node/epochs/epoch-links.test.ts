@@ -38,7 +38,7 @@ const learner = { id: 2, epoch: 0, replicas: 0, bootstrapped: false, clusterId: 
 const member = { id: 2, epoch: 1, replicas: 3, bootstrapped: true, clusterId: 'c', ...machine(5) }
 
 test('a learner does not displace the links of a replica that got its id in a later epoch', async () => {
-  const { handlers } = links()
+  const handlers = links().handlers(assert.unreachable)
   const admit = (claim: object, dialled = false) => handlers.admit(2, claim as Claim, dialled, 1)
   assert.is(await admit(learner), 'yes', 'it is to become replica 2')
   assert.is(await admit(member), 'yes', 'this one is')
@@ -48,9 +48,9 @@ test('a learner does not displace the links of a replica that got its id in a la
 
 test('in the next epoch each id may be used again', async () => {
   const replica = links()
-  await replica.handlers.admit(2, member as unknown as Claim, false, 1)
+  await replica.handlers(assert.unreachable).admit(2, member as unknown as Claim, false, 1)
   replica.reset()
-  assert.is(await replica.handlers.admit(2, learner as unknown as Claim, false, 1), 'yes')
+  assert.is(await replica.handlers(assert.unreachable).admit(2, learner as unknown as Claim, false, 1), 'yes')
 })
 
 test('a new member is down, and no error, while the member of the previous epoch is still the current one', () => {

@@ -71,7 +71,7 @@ test('a refusal is logged once, however often the peer is dialled', async () => 
     clock: realClock,
     random: Math.random,
     requestTimeoutMs: 1000,
-    failed: () => {},
+    failed: assert.unreachable,
     logger: loggerTo(ofLearner),
   })
   await learner.start()

@@ -73,7 +73,7 @@ async function withMembers(
       random: Math.random,
       logger: SILENT,
       requestTimeoutMs,
-      failed: () => {},
+      failed: assert.unreachable,
     })
     return { member, journal }
   })

@@ -37,7 +37,7 @@ test('stale reads are served once the journal is replayed, ready or not, even on
     random: Math.random,
     logger: SILENT,
     requestTimeoutMs: 5000,
-    failed: () => {},
+    failed: assert.unreachable,
   })
   assert.match(member.node.notReadable?.text ?? '', /journal is being replayed/)
   await member.start()
