@@ -117,6 +117,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/live/volumes/', '--timeout', '3600'])],
   },
   {
+    name: 'system-calls',
+    summary: 'each call into the file system fails once: in starts, checkpoints, epoch changes, catch-ups and joins',
+    steps: [tests(['--tiers', 'campaign', 'test/consensus/node/system-calls/', '--timeout', '3600'])],
+  },
+  {
     name: 'failover',
     summary: 'the recipes of docs/failover.md, with real clients and workers under eight events, beside Redis',
     steps: [{ program: 'test/failover/main.ts', args: [] }],
