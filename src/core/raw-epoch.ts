@@ -88,6 +88,8 @@ export class RawEpoch {
   readonly starts: number[] = []
   /** By member, the start that has asked to rejoin. */
   readonly rejoiners = new Map<number, number>()
+  /** Whether one of them has asked after its backoff. The others only share a rollover that happens anyway. */
+  isRejoinDue = false
   /** The last own rollover, and the starts that had asked to rejoin before it was proposed. */
   #rollover = { slot: 0, rejoiners: new Map<number, number>() }
 
@@ -146,14 +148,14 @@ export class RawEpoch {
     }
   }
 
-  /** Starts the queued requests, and a rollover if a member asks to rejoin or the backlog exceeds the limit. */
+  /** Starts the queued requests, and a rollover if a rejoin is due or the backlog exceeds the limit. */
   startRequests(maxBacklogBytes: number): void {
     const { queue } = this.#options
     if (!this.core.hasQuorum || this.#isRollingOver) return
     if (queue.proposals.length > 0) this.#startProposals(queue.proposals)
     for (const read of queue.reads) this.#reads.add(read)
     while (queue.reads.length > 0) this.core.read(queue.reads.splice(0, PROBE_READS))
-    if (this.rejoiners.size > 0 || this.backlogBytes > maxBacklogBytes)
+    if (this.isRejoinDue || this.backlogBytes > maxBacklogBytes)
       this.#rollover = { slot: this.#propose(ROLLOVER, []), rejoiners: new Map(this.rejoiners) }
   }
 

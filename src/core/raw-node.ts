@@ -43,8 +43,9 @@ const MAX_PENDING = 1024
 const MAX_COMMAND_BYTES = 1 << 20
 const MAX_KEYS = 1 << 16
 
-/** The interval between requests to rejoin. */
+/** The interval between requests to rejoin, which is also the first backoff between the rollovers for one member. */
 const REJOIN_MS = 1000
+const MAX_BACKOFF_MS = 60_000
 
 /** The node that has last reset each engine. */
 const owners = new WeakMap<Engine, RawNode>()
@@ -95,6 +96,8 @@ export class RawNode {
   #rejoinAskMs = 0
   /** By member, the last grant that it was sent. */
   readonly #grants = new Map<number, { readonly start: number; readonly epoch: number }>()
+  /** By member, the last backoff, and the start that has caused it. */
+  readonly #backoffs = new Map<number, { readonly start: number; readonly ms: number; readonly untilMs: number }>()
   /** A peer's snapshot that waits to be installed. */
   #received: Snapshot | null = null
   #failure: Error | null = null
@@ -399,11 +402,22 @@ export class RawNode {
   }
 
   #onRejoinAsk({ from, number }: Packet): void {
-    this.#run(({ starts, rejoiners }) => {
+    this.#run(({ core, starts, rejoiners }) => {
       const grant = this.#grants.get(from)
-      if (grant?.start === number) this.#grant(from, number, grant.epoch)
-      else if (starts[from] !== number && !this.#isSilent) rejoiners.set(from, number)
+      if (grant?.start === number) return this.#grant(from, number, grant.epoch)
+      if (starts[from] === number || this.#isSilent) return
+      rejoiners.set(from, number)
+      this.#epoch.isRejoinDue ||= core.nowMs >= (this.#backoffs.get(from)?.untilMs ?? 0)
     })
+  }
+
+  /** Every rollover stops the cluster. Each start counts once, so that a member which stays up never starves. */
+  #backOff(member: number, start: number): void {
+    const [last, nowMs] = [this.#backoffs.get(member), this.#nowMs]
+    if (last?.start === start) return
+    const isRecent = last !== undefined && nowMs < last.untilMs + MAX_BACKOFF_MS
+    const ms = isRecent ? Math.min(2 * last.ms, MAX_BACKOFF_MS) : REJOIN_MS
+    this.#backoffs.set(member, { start, ms, untilMs: nowMs + ms })
   }
 
   #grant(member: number, start: number, epoch: number): void {
@@ -431,6 +445,7 @@ export class RawNode {
   }
 
   #enter(snapshot: Snapshot): void {
+    for (const [member, start] of this.#epoch.rejoiners) this.#backOff(member, start)
     this.#epoch = this.#newEpoch(snapshot.parts, [])
     this.#persistSnapshot(snapshot)
     this.#epochRecord = this.#lastRecord

@@ -94,6 +94,11 @@ export function startHosts(limits: Cluster['limits'] = {}, members = 3) {
   return { cluster, a, b, c, write, outcomes }
 }
 
+export function replaceDisk(host: Host): void {
+  host.erase()
+  host.start()
+}
+
 export class Host {
   readonly id: number
   node: RawNode | null = null

@@ -1,17 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PacketKind } from '../../../src/core/codec/packet.ts'
-import { type Host, startHosts } from './hosts.ts'
+import { type Host, replaceDisk, startHosts } from './hosts.ts'
 
 const test = suite('RawNode: a member that has lost its disk')
 
 const kindOf = (bytes: Uint8Array) => bytes[13]
 const statusOf = ({ node }: Host) => [node?.status.isRejoining, node?.status.epoch]
-
-function replaceDisk(host: Host): void {
-  host.erase()
-  host.start()
-}
 
 test('every member rejoins in turn, with one rollover each, and the option may stay on', () => {
   const { cluster, a, write, outcomes } = startHosts()

@@ -45,7 +45,7 @@ export async function simulate(seed: number, breach?: Breach): Promise<Record<st
   const clients = new Clients(cluster)
   const erasures = breach === 'no rejoin' ? 0.01 : random.pick([0, 0.003, 0.01])
   const faults = new Faults(cluster, breach)
-  if (replicas === 5 && random.chance(0.5)) faults.strandWrite(clients)
+  if (replicas === 5 && breach === undefined && random.chance(0.5)) faults.strandWrite(clients)
   const healMs = time.nowMs + FAULTS_MS
   while (time.nowMs < healMs) {
     if (random.chance(0.04)) faults.inject()
