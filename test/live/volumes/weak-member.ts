@@ -49,7 +49,10 @@ export function returnsSlowly(signal: 'SIGKILL' | 'SIGSTOP' | null) {
       await until('a rollover', async () => (await live.status(0)).epoch > 0)
       link.bytesPerSecond = BYTES_PER_SECOND / 10
       live.start(2)
-      await pause(32_000)
+      await until('the backlog nearly fills the share of the journal, which is twice the limit', async () => {
+        const { journalBytes, memory } = await live.status(0)
+        return journalBytes > 0.8 * 2 * (memory?.limitBytes ?? 0)
+      })
       if (signal !== null) live.signal(2, signal)
       await pause(20_000)
       link.bytesPerSecond = 0

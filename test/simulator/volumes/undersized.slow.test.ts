@@ -45,6 +45,18 @@ test('its member says why it is not ready, keeps voting, and serves clients when
   for (const id of [0, 3, 4]) assert.ok(await addsKey(cluster, id))
 })
 
+test('it does not fill up while the quorum needs its member', async () => {
+  const cluster = await filled(3)
+  const large = putCommand('large', 'x'.repeat(MIB / 2))
+  cluster.restartOn(2, SMALL_MIB)
+  cluster.replica(1).crash()
+  await cluster.run(4000)
+  assert.equal([await addsKey(cluster, 0), await cluster.write(0, large)], [true, false])
+  cluster.replica(1).start()
+  await cluster.run(1000)
+  assert.ok(await cluster.write(0, large))
+})
+
 test('a majority of such volumes binds the cluster, whose data can be deleted', async () => {
   const cluster = await filled(3)
   for (const id of [1, 2]) cluster.restartOn(id, SMALL_MIB)

@@ -123,7 +123,7 @@ test('a disk counts until the data exceed its limit and the reserve; the memory 
   limit.heard(2, { memoryLimit: 1600, diskLimit: 800 })
   const limitAt = (bytes: number) => {
     machine.sizes.liveBytes = bytes
-    limit.poll()
+    limit.poll(0)
     return limit.bytes
   }
   assert.equal([900, 901, 2700, 2701, 2700, 900].map(limitAt), [800, 1600, 1600, 800, 1600, 800])
@@ -137,7 +137,7 @@ test('the log reports once that the cluster is full, and once that it has room a
   const limit = new MemoryLimit(machine, logger, { memoryLimitBytes: 1000 })
   for (const bytes of [980, 999, 980, 1010, 900, 980]) {
     machine.sizes.liveBytes = bytes
-    limit.poll()
+    limit.poll(0)
   }
   assert.match(lines.join('\n'), /^the memory limit is reached.*\n.*below the memory limit again$/)
 })
@@ -150,7 +150,7 @@ test('the disk caps the default limit, also after it has grown; an explicit limi
   const state = () => [limit.bytes / MIB, limit.metrics.memoryLimitedByDisk, limit.warning !== null]
   const growTo = (mib: number) => {
     space.totalBytes = mib * MIB
-    limit.poll()
+    limit.poll(0)
     return state()
   }
   assert.equal(state(), [64, 1, false])

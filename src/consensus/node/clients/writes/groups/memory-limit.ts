@@ -22,6 +22,12 @@ const ABOVE_DISK = 'the configured memory limit exceeds an eighth of the disk, s
 const FULL = 1 / 100
 const RECOVERED = 1 / 20
 
+/** An undersized disk that the quorum needs holds this multiple of its limit: a fifth of it, so that checkpoints fit. */
+const STRETCH = 8 / 5
+
+/** A member that has sent no heartbeat for this long is down. A change of epoch takes less. */
+const SILENCE_MS = 3000
+
 export interface MemoryLimitOptions {
   /** See `ReplicaOptions.memoryLimitBytes`; null or absent for the default. */
   readonly memoryLimitBytes?: number | null
@@ -36,7 +42,7 @@ export interface MemoryLimitOptions {
  * when it returns. That limit is forgotten when the member is removed, or when this replica restarts.
  *
  * The exception is a disk whose limit the data exceed by more than the reserve, while a majority has room. Refusing
- * writes would not make the data fit there.
+ * writes would not make the data fit there. But it must not fill up while no majority is up without it.
  */
 export class MemoryLimit implements TurnPart {
   /** The limits that this replica announces. */
@@ -59,9 +65,11 @@ export class MemoryLimit implements TurnPart {
   warning: string | null = null
   /** The limits of the other members, by id. */
   readonly #peers = new Map<number, DataLimits>()
+  /** The time of the last poll, and of the poll before each member's last heartbeat. */
+  #nowMs = 0
+  readonly #heardMs = new Map<number, number>()
   #id = -1
-  /** How many members are a minority. */
-  #minority = 0
+  #quorums = { replicas: 1, slow: 1 }
   /** Up to this size of the data, every disk counts. */
   #fitsAllBytes = 0
   #bytes = 0
@@ -128,6 +136,7 @@ export class MemoryLimit implements TurnPart {
 
   /** Records the limits in a member's heartbeat. */
   heard(id: number, { memoryLimit, diskLimit }: DataLimits): void {
+    this.#heardMs.set(id, this.#nowMs)
     const known = this.#peers.get(id)
     if (memoryLimit === 0 || (known?.memoryLimit === memoryLimit && known.diskLimit === diskLimit)) return
     this.#peers.set(id, { memoryLimit, diskLimit })
@@ -137,13 +146,14 @@ export class MemoryLimit implements TurnPart {
   /** Forgets the limits of replicas that are no longer members. */
   keepOnly({ members, quorums }: Membership, ownId: number): void {
     this.#id = ownId
-    this.#minority = members.length - quorums.slow
+    this.#quorums = quorums
     for (const id of this.#peers.keys()) if (!members.some((member) => member.id === id)) this.#peers.delete(id)
     this.#update()
   }
 
   /** Follows the sizes of the volume and the data. Logs when the cluster becomes full, and when it has room again. */
-  poll(): void {
+  poll(nowMs: number): void {
+    this.#nowMs = nowMs
     if (this.#options.space?.totalBytes !== this.#diskBytes) this.#deriveOwn()
     if (this.undersized.length > 0 || (this.#machine.sizes?.liveBytes ?? 0) > this.#fitsAllBytes) this.#update()
     const isFull = this.#isFull
@@ -179,13 +189,19 @@ export class MemoryLimit implements TurnPart {
     const disks = all.flatMap(([id, { diskLimit: bytes }]) => (bytes > 0 ? [{ id, bytes, disk: true }] : []))
     const exceeded = disks.filter(({ bytes }) => liveBytes > (1 + RESERVE) * bytes).map(({ id }) => id)
     this.#fitsAllBytes = (1 + RESERVE) * Math.min(...disks.map(({ bytes }) => bytes))
-    this.undersized = exceeded.length > this.#minority ? [] : exceeded
+    const { replicas, slow } = this.#quorums
+    this.undersized = replicas - exceeded.length >= slow ? exceeded : []
+    const isUp = (id: number) => id === this.#id || this.#nowMs - (this.#heardMs.get(id) as number) < SILENCE_MS
+    const areNeeded = all.filter(([id]) => isUp(id) && !exceeded.includes(id)).length < slow
     const isUndersized = this.undersized.includes(this.#id)
     if (isUndersized && !this.isUndersized)
       this.#logger.warn({ liveBytes, diskBytes: this.#diskBytes }, UNDERSIZED.text)
     this.isUndersized = isUndersized
     const { bytes, ...setBy } = [
       ...disks.filter(({ id }) => !this.undersized.includes(id)),
+      ...disks
+        .filter(({ id }) => areNeeded && isUp(id))
+        .map((one) => ({ ...one, bytes: Math.floor(STRETCH * one.bytes) })),
       ...all.map(([id, { memoryLimit: bytes }]) => ({ id, bytes, disk: false })),
     ].reduce((smallest, limit) => (limit.bytes < smallest.bytes ? limit : smallest))
     this.setBy = setBy
