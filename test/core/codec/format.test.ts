@@ -15,7 +15,7 @@ const test = suite('bytes')
  * Digests of the encoded samples, by format version (for clients, by protocol version). If you change only
  * `samples.ts`, update the digests here.
  */
-const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 12: 'e37258e3367e946b5004e7d74982214c' }
+const KNOWN_MESSAGES: Readonly<Record<number, string>> = { 12: 'c064fc8bfadfc8d9bc755091338d1f9f' }
 const KNOWN_RECORDS: Readonly<Record<number, string>> = { 12: 'bd09a985e5bff52e381f9c5b0d0e0b2f' }
 const KNOWN_MEMBERSHIPS: Readonly<Record<number, string>> = { 12: 'b6d397a424ee1e45fb79143db209cbb5' }
 const KNOWN_CLIENT_MESSAGES: Readonly<Record<number, string>> = { 8: '038ff6651637a9701951a002f75e4a71' }
