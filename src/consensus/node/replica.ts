@@ -87,7 +87,9 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     this.#disk = disk
     this.#runner = createRunner(parts, (error) => {
       this.#failure = error
-      void Promise.allSettled([this.close()]).then(() => options.onFailure(error))
+      void this.close()
+        .catch((cause) => options.logger.error({ error: String(cause) }, 'failed to close the replica'))
+        .then(() => options.onFailure(error))
     })
     this.#service = new ReplicaService(this.#runner, { ...options, security, server: server.kind })
     this[CALLS] = new LocalCalls({

@@ -198,12 +198,13 @@ export abstract class DiskJournal implements Journal {
   }
 
   #written({ values, trim, cut }: JournalGroup): void {
+    // This read may throw, and a retry of the group must not count its values twice.
+    if (trim > this.#savedTrim) this.#firstOffset = this.offsetOf(trim)
     this.noSpace = null
     this.#pending.splice(0, values.length)
     this.#durable += values.length
     for (const { length } of values) this.#durableOffset += length
     this.#savedCut = cut
-    if (trim > this.#savedTrim) this.#firstOffset = this.offsetOf(trim)
     this.#savedTrim = trim
     this.#isWriting = false
     this.#writeNext()

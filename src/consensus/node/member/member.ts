@@ -586,7 +586,13 @@ export class Member implements ServingParts, LongCommandListener {
     const why = this.#failure === null ? 'the replica was closed' : 'the replica failed'
     for (const part of this.#parts) part.abandon?.(ErrorCode.closed, `${why} before it could respond`)
     this.journal.close()
-    this.#turns.turned()
+    // The failure may have come from the end of a turn, and then repeats here.
+    try {
+      this.#turns.turned()
+    } catch (error) {
+      if (this.#failure === null) throw error
+      logFatal(this.options.logger, asError(error))
+    }
     this.epochEnd.stop()
     catchUp?.stop()
     checkpointer?.stop()

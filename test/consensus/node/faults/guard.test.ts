@@ -68,6 +68,12 @@ const CASES: Record<string, (runner: EpochRunner, network: MemoryNetwork) => unk
   'a timer': ({ member }) => member.options.clock.after(1, raise),
   'a periodic timer': ({ member }) => member.options.clock.every(100, raise),
   'a frame': ({ member }) => Object.assign(member, { receive: raise }),
+  'a listener that throws while the member stops'({ member }) {
+    member.options.clock.soon(() => {
+      member.options.listeners.turn.add(raise)
+      raise()
+    })
+  },
   'a link that closes'({ member }, network) {
     member.linkDown = raise
     network.cut(0, 1)
