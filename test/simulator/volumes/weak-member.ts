@@ -41,7 +41,7 @@ export function drawWeakMember(seed: number): WeakMember {
   }
 }
 
-/** Rejects with a {@link Violation} if writes stop, if a volume fills, or if the member does not catch up in the end. */
+/** Rejects with a {@link Violation} if writes stop, if a volume fills, or if the member never catches up. */
 export async function checkWeakMember(plan: WeakMember): Promise<void> {
   const { seed, volumesMib, fullness, valueBytes, event, fate, afterMs } = plan
   const cluster = new VolumeCluster(volumesMib, valueBytes, seed)

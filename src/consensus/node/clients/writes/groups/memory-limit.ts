@@ -22,7 +22,7 @@ const ABOVE_DISK = 'the configured memory limit exceeds an eighth of the disk, s
 const FULL = 1 / 100
 const RECOVERED = 1 / 20
 
-/** An undersized disk that the quorum needs holds this multiple of its limit: a fifth of it, so that checkpoints fit. */
+/** An undersized disk that the quorum needs holds this multiple of its limit: a fifth of its volume. */
 const STRETCH = 8 / 5
 
 /** A member that has sent no heartbeat for this long is down. A change of epoch takes less. */

@@ -23,7 +23,7 @@ export class WriteLimits {
   onlyReads = false
   /** While the journal exceeds its share of the smallest disk among the healthy members, writes must wait. */
   isJournalFull = false
-  /** Finite while a backlog nearly fills that share. A large group is accepted while some is left, whatever its size. */
+  /** Finite while a backlog nearly fills that share. A group of any size is accepted while some is left. */
   journalCreditBytes = Number.POSITIVE_INFINITY
   /**
    * While the backlog is far above its limit, or above its memory, groups larger than this many bytes are accepted only
