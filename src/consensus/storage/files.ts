@@ -21,7 +21,14 @@ export function makeDirectory(path: string): void {
 
 /** Unlike `existsSync`, throws if the lookup fails: a file that seems to be missing would count as corruption. */
 export function exists(path: string): boolean {
-  return statSync(path, { throwIfNoEntry: false }) !== undefined
+  try {
+    statSync(path)
+    return true
+  } catch (error) {
+    // `throwIfNoEntry` would also hide ENOTDIR.
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
+    throw error
+  }
 }
 
 function isDirectory(path: string): boolean {
