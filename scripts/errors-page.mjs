@@ -32,6 +32,7 @@ The exit codes are those of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`m
       clock: 'Retry on another replica. If it persists, synchronize the clocks of the hosts.',
       disk_full: 'Free space on the disk of this replica, or enlarge it. Another replica may accept the write.',
       memory_full: 'Delete data, let workers drain their queues, or raise `--memory-limit-bytes` on all replicas.',
+      wrong_shard: 'Send the request to that [shard](shards.md), or use a Redis Cluster client.',
       read_only: 'Send the write to the cluster that replaces this one, or enable writes with `epaxos resume`.',
       closed: 'Retry on another replica.',
       unreachable: 'Check the URL or the address, and that the replica is running.',

@@ -94,6 +94,7 @@ export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   closed: { status: 503, command: refused, replica: internal },
   unreachable: { status: 503, command: refused, replica: internal },
   foreign_cluster: { status: 500, command: refused, replica: internal },
+  wrong_shard: { status: 421, command: refused, replica: internal },
   unauthorized: { status: 401, command: refused, replica: internal },
   bad_change: { status: 409, command: unmet, replica: internal },
   no_quorum: { status: 503, command: refused, replica: internal },

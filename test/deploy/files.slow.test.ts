@@ -7,6 +7,8 @@ import { STOP_GRACE_MS } from '../../src/cli/base/stop.ts'
 import { VERSION } from '../../src/consensus/base/version.ts'
 import { cannotListen } from '../../src/consensus/transport/links.ts'
 import { ReplicaExit, replicaExit } from '../../src/server/outcomes.ts'
+import { ShardMap } from '../../src/server/shards.ts'
+import { blocksOf } from '../docs/page.ts'
 import { withFolder } from '../support/cli.ts'
 import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
@@ -143,6 +145,24 @@ requiring(test, 'helm')('the usual pod settings reach the replicas, and the Job 
   assert.match(JSON.stringify(at(replica, 'metadata', 'annotations')), /"note":"e".*prometheus/)
   assert.equal(Object.keys(at(replica, 'spec', 'affinity') as object), ['nodeAffinity', 'podAntiAffinity'])
   assert.equal(at(replica, 'spec', 'topologySpreadConstraints'), [{ labelSelector: selector, maxSkew: 1 }])
+})
+
+requiring(test, 'helm')('each release of docs/shards.md owns the slots at the address of its Service', async () => {
+  const recipe = blocksOf(textOf('../docs/shards.md')).find(({ words }) => words[1] === 'helm')?.text ?? ''
+  const script = recipe.replace('helm install', 'helm template')
+  const { stdout } = spawnSync('bash', ['-ec', script], { cwd: pathOf('..'), encoding: 'utf8' })
+  const addresses: string[] = []
+  for (const set of objectsOf(stdout, 'StatefulSet')) {
+    const variables = at(set, 'spec', 'template', 'spec', 'containers', 0, 'env') as Yaml[]
+    const env = Object.fromEntries(variables.map((variable) => [at(variable, 'name'), at(variable, 'value')]))
+    const { cluster, redisShards } = await settingsOf('epaxos replica', env)
+    const { own } = ShardMap.parse(cluster as string, redisShards as string[]) as ShardMap
+    addresses.push(`${own.host}:${own.port}`)
+  }
+  const services = objectsOf(stdout, 'Service').filter((service) => at(service, 'spec', 'ports', 1, 'name') === 'redis')
+  const addressOf = (one: Yaml) => `${at(one, 'metadata', 'name')}.default.svc:${at(one, 'spec', 'ports', 1, 'port')}`
+  assert.is(addresses.length, 2)
+  assert.equal(addresses, services.map(addressOf))
 })
 
 requiring(test, 'helm')('with IPv6, both Services and all ports use it', () => {

@@ -81,6 +81,7 @@ const MEMBERS = {
     maxConnections: 0,
     logger: 0,
     isPrepared: 0,
+    shards: 0,
   } satisfies Record<keyof ServeOptions, 0>,
   'The options of `serveRedis': {
     host: 0,
@@ -88,6 +89,7 @@ const MEMBERS = {
     advertise: 0,
     masterName: 0,
     singleMaster: 0,
+    shards: 0,
     secret: 0,
     maxConnections: 0,
     logger: 0,

@@ -99,6 +99,7 @@ export const commonFlags = {
   ),
   redisMasterName: text('NAME', 'master name for Redis clients that use Sentinel', 'mymaster'),
   redisSingleMaster: toggle('as a Sentinel, name the same master as the other replicas instead of this one'),
+  redisShards: list('FIRST-LAST=HOST:PORT,…', 'serve Redis Cluster clients: the hash slots and address of each shard'),
   allowedOrigins: list('ORIGIN,…', 'additional origins allowed to make browser requests (CORS)'),
 } as const
 
@@ -273,7 +274,7 @@ export const restore = {
     data: text('DIR', 'data directory to create; must be empty or not exist'),
     id: integer('I', 'member id: its zero-based index in --peers of the new cluster', [0]),
     replicas: integer('N', 'number of members in the new cluster', [1, MAX_REPLICAS]),
-    cluster: text('NAME', 'name of the new cluster', 'local'),
+    cluster: text('NAME', 'name of the new cluster; a shard, NAME.slots-FIRST-LAST, keeps only its own keys', 'local'),
     journal: choice(
       JOURNAL_KINDS,
       'write-ahead log format of the new directory, as for `epaxos replica`',

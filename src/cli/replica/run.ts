@@ -15,6 +15,7 @@ import { Replica } from '../../embedded/replica.ts'
 import { serveClients } from '../../server/http/server.ts'
 import { ReplicaExit, replicaExit } from '../../server/outcomes.ts'
 import { type RedisServer, serveRedis } from '../../server/redis/index.ts'
+import { ShardMap } from '../../server/shards.ts'
 import { configurationError, defined, type ParsedInput, readSecret, secretPath, tlsOf } from '../base/settings.ts'
 import { endBy, Shutdown, STOP_GRACE_MS } from '../base/stop.ts'
 import type { replica as description } from '../definitions/commands.ts'
@@ -108,7 +109,7 @@ async function serve(
   let isWarm = warmUpMs === 0
   try {
     const maxConnections = Math.ceil(options.maxConnections / (redis === undefined ? 1 : 2))
-    const common = { secret, maxConnections, logger }
+    const common = { secret, maxConnections, logger, shards: given.settings.redisShards }
     servers.push(
       await serveClients(replica, {
         ...parseAddress(client as string),
@@ -175,6 +176,8 @@ async function optionsOf(
   const address = parseAddress(client)
   if (address.port === 0) throw configurationError('invalid --client: the port must not be 0')
   for (const origin of settings.allowedOrigins) checkOrigin(origin)
+  // The ports check this too, but only after a data directory has been created with the cluster's name.
+  ShardMap.parse(cluster, settings.redisShards)
   const path = secretPath(given)
   const secret = path === undefined ? readSecret(given) : await SecretFile.open(path)
   const tls = tlsOf(settings)

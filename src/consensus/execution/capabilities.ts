@@ -34,6 +34,7 @@ const KEYSPACE: Shape<KeyspaceSupport> = {
   returnedBytes: METHOD,
   describe: METHOD,
   footprintOfKey: METHOD,
+  adoptBackup: METHOD,
 }
 
 const CAPABILITIES: { readonly [Name in keyof Capabilities]: Shape<NonNullable<Capabilities[Name]>> } = {

@@ -159,5 +159,6 @@ function keyspaceWithoutState(keyspace: KeyspaceSupport): KeyspaceSupport {
     returnedBytes: () => 0,
     describe: keyspace.describe.bind(keyspace),
     footprintOfKey: keyspace.footprintOfKey.bind(keyspace),
+    adoptBackup: refuse,
   }
 }

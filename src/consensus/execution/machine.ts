@@ -242,6 +242,11 @@ export interface KeyspaceSupport {
   describe(bytes: Uint8Array, start: number, end: number): CommandDescription
   /** Adds to `keys` the footprint of a read of one key. Diagnostics use it to find the instances that touch the key. */
   footprintOfKey(key: Uint8Array, keys: FootprintBuilder): void
+  /**
+   * Called by `restoreBackup` once the state is loaded, with the names of the new cluster and of the backup's. It may
+   * change the state, in the same way on every member, or throw to refuse the restore.
+   */
+  adoptBackup(cluster: string, source: string): void
 }
 
 export interface CommandDescription {

@@ -82,6 +82,8 @@ export const ErrorCode = {
   unreachable: 'unreachable',
   /** The replica does not belong to the client's cluster. Nothing was sent to it. */
   foreignCluster: 'foreign_cluster',
+  /** The key, lock or election belongs to another shard, which the message names. The request was not applied. */
+  wrongShard: 'wrong_shard',
   /** The secret or the user's password is missing or wrong. */
   unauthorized: 'unauthorized',
   /** The membership change or user change is invalid. Nothing was changed. */

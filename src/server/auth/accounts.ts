@@ -29,6 +29,7 @@ import {
   verifyProof,
 } from '../../store/users/credentials.ts'
 import { DEFAULT_USER, type User, type Users } from '../../store/users/users.ts'
+import type { ShardMap } from '../shards.ts'
 import { LoginThrottle, Passwords } from './passwords.ts'
 
 const ZERO_KEY = new Uint8Array(KEY_BYTES)
@@ -45,6 +46,7 @@ export class Accounts {
   readonly administrator: Principal
   readonly #replica: Requests
   readonly #users: Users | null
+  readonly #shards: ShardMap | null
   readonly #attempts = new LoginThrottle()
   readonly #passwords = new Passwords()
   /**
@@ -61,14 +63,18 @@ export class Accounts {
   #lastRead: Promise<unknown> = Promise.resolve()
   #nextRead: Promise<unknown> | null = null
 
-  /** @param logger receives user changes and hashing failures */
-  constructor(replica: Requests, secret: Secrets, logger: Logger = SILENT) {
+  /**
+   * @param logger receives user changes and hashing failures
+   * @param shards makes the principals refuse the keys of other shards
+   */
+  constructor(replica: Requests, secret: Secrets, logger: Logger = SILENT, shards: ShardMap | null = null) {
+    this.#shards = shards?.isSplit ? shards : null
     this.#replica = replica
     this.#users = localUsers(replica)
     this.#logger = logger
     this.secret = new Secret(secret)
-    this.anonymous = new Principal(replica, null, () => this.isOpen)
-    this.administrator = new Principal(replica, null, () => true)
+    this.anonymous = new Principal(replica, this.#shards, null, () => this.isOpen)
+    this.administrator = new Principal(replica, this.#shards, null, () => true)
   }
 
   /** Whether every client that reaches the port has full access. */
@@ -208,7 +214,7 @@ export class Accounts {
   }
 
   #as(user: User): Principal {
-    return new Principal(this.#replica, user)
+    return new Principal(this.#replica, this.#shards, user)
   }
 
   #find(name: string): User | undefined {
@@ -310,10 +316,12 @@ export class Principal {
   readonly user: User | null
   readonly #replica: Requests
   readonly #users: Users | null
+  readonly #shards: ShardMap | null
   readonly #isTrusted: () => boolean
 
   /** @param isTrusted whether a principal without a user has full access */
-  constructor(replica: Requests, user: User | null, isTrusted: () => boolean = () => false) {
+  constructor(replica: Requests, shards: ShardMap | null, user: User | null, isTrusted: () => boolean = () => false) {
+    this.#shards = shards
     this.#replica = replica
     this.#users = localUsers(replica)
     this.user = user
@@ -369,8 +377,9 @@ export class Principal {
   /** Returns the group to send to the replica, or null after refusing it. */
   #authorize(group: Uint8Array, respond: Respond): Uint8Array | null {
     const { user, roles } = this
-    if (user === null && roles === ALL_ROLES) return group
+    if (user === null && roles === ALL_ROLES && this.#shards === null) return group
     try {
+      this.#shards?.checkRequest(group, this.#replica)
       if (isWatch(group)) {
         if (!roles.has(Role.read, decodeWatch(group).prefix)) throw forbidden(this.name)
         return group

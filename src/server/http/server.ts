@@ -18,6 +18,7 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { hangUpOnOutage } from '../outages.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
+import { ShardMap } from '../shards.ts'
 import { CLIENT_SOCKET_OPTIONS, ClientWebSockets } from '../websocket/client-websockets.ts'
 import { Access } from './access.ts'
 import { Diagnostics } from './diagnostics.ts'
@@ -80,6 +81,8 @@ export interface ServeOptions {
    * there are none, the new connection is refused. No limit if absent.
    */
   readonly maxConnections?: number
+  /** The entries `FIRST-LAST=HOST:PORT` of all shards, as for `--redis-shards` (docs/shards.md). None by default. */
+  readonly shards?: readonly string[]
   readonly logger?: Logger
   /** While this returns false, `/readyz` responds with 503, but client requests are still served. */
   readonly isPrepared?: () => boolean
@@ -92,6 +95,7 @@ const OPTIONS: readonly string[] = [
   'allowedOrigins',
   'openPaths',
   'maxConnections',
+  'shards',
   'logger',
   'isPrepared',
 ]
@@ -171,7 +175,7 @@ class ClientPort {
     this.replica = replica
     this.logger = logger
     this.isPrepared = isPrepared
-    this.accounts = new Accounts(replica, secret, logger)
+    this.accounts = new Accounts(replica, secret, logger, ShardMap.parse(replica.quickStatus().cluster, options.shards))
     this.access = new Access(replica, this.accounts, host, allowedOrigins, openPaths)
     this.diagnostics = new Diagnostics(replica)
     this.#webSockets = new ClientWebSockets(replica, this.accounts, secret, logger)

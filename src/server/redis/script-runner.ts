@@ -6,9 +6,11 @@ import { takes } from '../../store/commands/handler/definition.ts'
 import { databaseAt } from '../../store/commands/keys/keys.ts'
 import { MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import { shownKey } from '../../store/encoding/databases.ts'
+import { hasSlot, type SlotRange } from '../../store/encoding/hash-slots.ts'
 import { Mark, type RespVersion, RespWriter } from '../../store/encoding/resp-writer.ts'
 import { ALL_ROLES } from '../../store/encoding/roles.ts'
 import type { SentScript } from '../../store/encoding/script-command.ts'
+import { ScriptAbort } from '../../store/scripting/lua/memory.ts'
 import { MAY_RUN } from '../../store/scripting/lua/prelude.ts'
 import type { ScriptResult, ScriptRunner, Source } from '../../store/scripting/script.ts'
 import { READ_ONLY, type ScriptCalls } from '../../store/scripting/script-calls.ts'
@@ -16,6 +18,7 @@ import { TABLE } from './commands/index.ts'
 import { checkMessage } from './commands/pubsub.ts'
 import type { RedisCommand } from './planning/call.ts'
 import { checkRun, Forbidden } from './planning/permission.ts'
+import { slotOfCall } from './planning/routing.ts'
 import { lua } from './scripting/lua.ts'
 import { type ScriptMessage, withMessages } from './scripting/script-messages.ts'
 
@@ -23,6 +26,9 @@ const TOO_LARGE = `ERR argument too large: must be at most ${MAX_VALUE_BYTES} by
 
 /** The cost of a call that no handler of the store runs, which is usually an error, in ns. */
 const OTHER_CALL_WORK = 3000
+
+/** The cost of computing a hash slot, in ns per byte of the key. */
+const SLOT_BYTE_WORK = 6
 
 /** The memory of a published message, without its bytes. */
 const MESSAGE_BYTES = 600
@@ -61,11 +67,25 @@ const out = new RespWriter({ isMetered: true, encoding: 'latin1' })
 /** Runs a command for a script, and returns its reply. Anything that it throws ends the script. */
 function call(run: Run, args: readonly Uint8Array[], version: RespVersion): Uint8Array {
   const command = TABLE.lookUp(args)
+  if (run.script.slots !== null && command !== undefined) confine(command, args, run.script.slots)
   const { profile } = executing
   const startMs = profile?.now() ?? 0
   const reply = dispatch(run, command, args, version)
   if (command !== undefined) profile?.addScriptCall(command.name, startMs, reply[0] === Mark.error)
   return reply
+}
+
+/** Aborts a script that reaches beyond its hash slots. It cannot catch that, so it never applies in part. */
+function confine(command: RedisCommand, args: readonly Uint8Array[], slots: SlotRange): void {
+  if (!takes(command, args.length)) return
+  try {
+    const slot = slotOfCall(command, args, (key) => meter.spend(SLOT_BYTE_WORK * key.length))
+    if (slot !== null && !hasSlot(slots, slot))
+      throw new ReplyError(`ERR the script accessed an undeclared key or channel of another hash slot (${slot})`)
+  } catch (error) {
+    if (!(error instanceof ReplyError)) throw error
+    throw new ScriptAbort(Buffer.from(`-${error.message}; the script was rolled back\r\n`))
+  }
 }
 
 function dispatch(

@@ -17,6 +17,7 @@ import { localKeys } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { Accounts } from '../auth/accounts.ts'
 import { hangUpOnOutage } from '../outages.ts'
+import { ShardMap } from '../shards.ts'
 import { applyToClients } from './admin/clients.ts'
 import { PutBacks } from './blocking/put-backs.ts'
 import { BlockedClients } from './blocking/waiting.ts'
@@ -69,6 +70,8 @@ export interface RedisOptions {
    * all replicas, for clients that expect the Sentinels to agree. Default false.
    */
   readonly singleMaster?: boolean
+  /** The entries `FIRST-LAST=HOST:PORT` of all shards, as for `--redis-shards` (docs/shards.md). None by default. */
+  readonly shards?: readonly string[]
   /** The password of the `default` user: at least 8 bytes; a string is encoded as UTF-8. Absent or null for none. */
   readonly secret?: Uint8Array | string | SecretFile | null
   /** The maximum number of open connections; no limit if absent. */
@@ -140,6 +143,7 @@ export class RedisPort implements Port, RedisServer {
   readonly slowLog = new SlowLog()
   readonly settings = new Map<string, string>()
   readonly masterName: string
+  readonly shards: ShardMap | null
   readonly listeners: Subscribers
   port: number
   unfinishedPutBacks = 0
@@ -172,6 +176,7 @@ export class RedisPort implements Port, RedisServer {
   constructor(replica: Requests, options: RedisOptions & { readonly secret: Secrets }, runtime: Runtime) {
     const { host, port, advertise, secret, maxConnections } = options
     const logger = guardedLogger(options.logger)
+    this.shards = ShardMap.parse(replica.quickStatus().cluster, options.shards)
     this.replica = replica
     this.runtime = runtime
     this.sinceMs = runtime.now()

@@ -52,6 +52,11 @@ export function hashNamespaceOf(key: Uint8Array, start = 0, end = key.length): v
   else hashNamespace(key, start, namespaceEnd(key, start, end))
 }
 
+/** Returns a view of the hash tag of a key; null if it has none. */
+export function hashTagOf(key: Uint8Array): Uint8Array | null {
+  return findTag(key, 0, key.length) ? key.subarray(tag.start, tag.end) : null
+}
+
 function findTag(key: Uint8Array, start: number, end: number): boolean {
   let open = start
   while (open < end && key[open] !== OPEN) open++

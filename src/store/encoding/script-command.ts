@@ -4,19 +4,20 @@ import { isSameHash, type KeyHash } from '../../core/engine/footprint.ts'
 import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
 import { allocate } from './data-command.ts'
 import { DATABASES } from './databases.ts'
+import type { SlotRange } from './hash-slots.ts'
 import { type Roles, readRoles } from './roles.ts'
 
 /**
  * The payload of a script, little-endian: the time and a seed for its commands, both filled in by the receiving
  * replica; `u8 flags, u8 database, u16 number of keys, u32 Lua seed, u32 text length`; the text; and the keys and
- * the arguments (each `u32 length`, bytes). The flags `namespaces` and `limited` each add one extra argument before
- * the others, in this order: the namespaces ({@link encodeNamespaces}), and the user's roles. The high bits of the
- * database byte hold {@link TextForm}.
+ * the arguments (each `u32 length`, bytes). The flags `namespaces`, `limited` and `slots` each add one extra argument
+ * before the others, in this order: the namespaces ({@link encodeNamespaces}), the user's roles, and `u16 first hash
+ * slot, u16 last`. The high bits of the database byte hold {@link TextForm}.
  */
 const FLAGS_AT = TIME_BYTES + SEED_BYTES
 const TEXT_START = FLAGS_AT + 12
 
-const Flag = { everything: 1, readOnly: 2, version3: 4, limited: 8, namespaces: 16 } as const
+const Flag = { everything: 1, readOnly: 2, version3: 4, limited: 8, namespaces: 16, slots: 32 } as const
 
 /** The maximum number of namespaces of a script. A script that needs more interferes with all commands. */
 export const MAX_NAMESPACES = 64
@@ -56,6 +57,8 @@ export interface Script {
   readonly isReadOnly: boolean
   /** The roles that limit the commands of the script; null (the default) for no limits. */
   readonly roles?: Roles | null
+  /** In one of several shards, the hash slots to which the script is confined; otherwise null (the default). */
+  readonly slots?: SlotRange | null
 }
 
 /** A script as a replica decodes it. */
@@ -68,6 +71,7 @@ export interface SentScript extends Script {
   readonly isWide: boolean
   readonly namespaces: readonly KeyHash[]
   readonly roles: Roles | null
+  readonly slots: SlotRange | null
   readonly form: TextForm
 }
 
@@ -84,12 +88,14 @@ export function scriptCommand(script: Script): Uint8Array {
     version,
     isReadOnly,
     roles = null,
+    slots = null,
     form = TextForm.text,
     namespaces = NONE,
   } = script
   const parts = [...keys]
   if (namespaces.length > 0) parts.push(encodeNamespaces(namespaces))
   if (roles !== null) parts.push(roles.bytes)
+  if (slots !== null) parts.push(Uint8Array.of(slots.first, slots.first >> 8, slots.last, slots.last >> 8))
   for (const arg of script.args) parts.push(arg)
   if (keys.length > 0xffff) throw new EpaxosError(ErrorCode.tooLarge, 'too many keys in a script: the limit is 65535')
   if (text.length > MAX_VALUE_BYTES || parts.some(({ length }) => length > MAX_VALUE_BYTES)) {
@@ -103,6 +109,7 @@ export function scriptCommand(script: Script): Uint8Array {
     (isReadOnly ? Flag.readOnly : 0) |
     (version === 3 ? Flag.version3 : 0) |
     (roles === null ? 0 : Flag.limited) |
+    (slots === null ? 0 : Flag.slots) |
     (namespaces.length === 0 ? 0 : Flag.namespaces)
   bytes[header + 1] = database | form
   writeU16(bytes, header + 2, keys.length)
@@ -230,7 +237,8 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
   const isLimited = (flags & Flag.limited) !== 0
   const limits = isLimited ? (args.shift() ?? EMPTY) : null
   const roles = limits === null ? null : readRoles(limits, 0, limits.length)
-  if (namespaces === null || (isLimited && roles === null)) return null
+  const slots = (flags & Flag.slots) === 0 ? null : (args.shift() ?? EMPTY)
+  if (namespaces === null || (isLimited && roles === null) || (slots !== null && slots.length !== 4)) return null
   return {
     text: new Uint8Array(buffer, byteOffset + textStart, keysStart - textStart),
     keys,
@@ -245,5 +253,6 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     ownSeed: [readU32(bytes, start + TIME_BYTES), readU32(bytes, start + TIME_BYTES + 4)],
     isWide: (flags & Flag.everything) !== 0,
     roles,
+    slots: slots === null ? null : { first: readU16(slots, 0), last: readU16(slots, 2) },
   }
 }

@@ -43,7 +43,7 @@ import { Applier } from './applier.ts'
 import { KeyExpiries } from './expiries.ts'
 import { resultBytes, smallerBranchBytes } from './result-bytes.ts'
 import { captureState, readState, writeState } from './snapshot.ts'
-import { emptyState, liveBytesOf, releaseKeys, replaceState, type StoreState } from './state.ts'
+import { emptyState, keepOwnKeys, liveBytesOf, releaseKeys, replaceState, type StoreState } from './state.ts'
 import { firstScriptOf } from './transaction.ts'
 
 /** @internal The keys of one Redis database. */
@@ -306,6 +306,11 @@ export class KeyValueMachine implements StateMachine {
       }
     }
     return { steps: steps(), finish: () => replaceState(this.#state, restored) }
+  }
+
+  /** @internal */
+  adoptBackup(cluster: string, source: string): void {
+    keepOwnKeys(this.#state, cluster, source)
   }
 
   releaseState(): Iterable<unknown> {

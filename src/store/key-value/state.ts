@@ -1,4 +1,6 @@
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { freeArrays } from '../base/free-arrays.ts'
+import { covers, hasSlot, slotsOfCluster, slotsText, storedSlotOf } from '../encoding/hash-slots.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { ScriptTexts } from '../scripting/script-texts.ts'
 import { Users } from '../users/users.ts'
@@ -36,6 +38,27 @@ export function releaseKeys({ keyspace, reserved }: StoreState): Iterable<void> 
     for (const arrays of parts) yield* freeArrays(arrays)
   }
   return steps()
+}
+
+/**
+ * Reduces the state of a backup of the cluster `source` to the keys of the shard `cluster`. Throws an `EpaxosError` with
+ * code `configuration` if the backup lacks some of its hash slots.
+ */
+export function keepOwnKeys(state: StoreState, cluster: string, source: string): void {
+  const [own, present] = [slotsOfCluster(cluster), slotsOfCluster(source)]
+  if (!covers(present, own)) {
+    const what = `the backup of cluster ${source} has only the hash slots ${slotsText(present)}`
+    throw new EpaxosError(ErrorCode.configuration, `${what}, but cluster ${cluster} would own ${slotsText(own)}`)
+  }
+  if (covers(own, present)) return
+  for (const keyspace of [state.keyspace, state.reserved]) {
+    const { records } = keyspace
+    // Removing a key moves no other record.
+    for (const entry of keyspace.entries()) {
+      const key = records.bytes(entry).slice(records.keyStart(entry), records.valueStart(entry))
+      if (!hasSlot(own, storedSlotOf(key))) keyspace.remove(key, 0, key.length)
+    }
+  }
 }
 
 export function liveBytesOf({ keyspace, reserved, users, texts }: StoreState): number {

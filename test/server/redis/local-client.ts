@@ -10,6 +10,7 @@ import type { Plan } from '../../../src/server/redis/planning/plan.ts'
 import { replyOf } from '../../../src/server/redis/planning/plan.ts'
 import { ScriptCache } from '../../../src/server/redis/scripting/script-cache.ts'
 import { RedisSession } from '../../../src/server/redis/state/session.ts'
+import type { ShardMap } from '../../../src/server/shards.ts'
 import { type RespVersion, RespWriter } from '../../../src/store/encoding/resp-writer.ts'
 import { ALL_ROLES } from '../../../src/store/encoding/roles.ts'
 import type { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
@@ -31,10 +32,11 @@ export class LocalClient {
   /** If false, commands are stamped as by a replica that does not know the agreed time. */
   knowsTime = true
 
-  constructor(store: KeyValueMachine = new KeyValueStore()) {
+  constructor(store: KeyValueMachine = new KeyValueStore(), shards: ShardMap | null = null) {
     this.store = store
     const port = {
       table: TABLE,
+      shards,
       runtime: systemRuntime,
       replica: { machine: store, budget: { limitBytes: Number.POSITIVE_INFINITY } },
       scripts: new ScriptCache(),

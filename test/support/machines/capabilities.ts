@@ -11,6 +11,7 @@ export function keyspaceWith(members: Partial<KeyspaceSupport>): KeyspaceSupport
     describe: () => ({ name: undefined }),
     returnedBytes: () => 0,
     footprintOfKey: (key, keys) => keys.read(key),
+    adoptBackup: () => {},
     ...members,
   }
 }

@@ -33,7 +33,7 @@ export interface RestoreBackupOptions {
   readonly id: number
   /** How many members the new cluster has. */
   readonly replicas: number
-  /** The name of the new cluster. Default `local`. */
+  /** The name of the new cluster. Default `local`. A shard keeps only its own keys (docs/shards.md). */
   readonly cluster?: string
   /** The journal implementation of the directory; see `ReplicaOptions`. */
   readonly journal?: JournalKind
@@ -108,6 +108,7 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
     machine.versioning?.useVersion(written)
     state.executor.restore((section) => reader.chunks(section))
     machine.versioning?.useVersion(clusterVersion)
+    machine.keyspace?.adoptBackup(cluster, about.cluster)
     state.executor.sessions.resetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
     const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)

@@ -25,6 +25,10 @@ export function infoOf(port: Port, sections: readonly string[], isLimited: boole
     .join('\r\n')
 }
 
+export function modeOf({ shards }: Pick<Port, 'shards'>): string {
+  return shards === null ? 'standalone' : 'cluster'
+}
+
 function textOf(name: string, section: Section): string {
   const title = `# ${name[0]?.toUpperCase()}${name.slice(1)}`
   return [title, ...Object.entries(section).map(([field, value]) => `${field}:${value}`), ''].join('\r\n')
@@ -35,11 +39,11 @@ function mebibytes(bytes: number): string {
 }
 
 const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
-  server: ({ port, sinceMs, runtime }) => {
+  server: ({ port, sinceMs, runtime, shards }) => {
     const seconds = Math.floor((runtime.now() - sinceMs) / 1000)
     return {
       redis_version: REDIS_VERSION,
-      redis_mode: 'standalone',
+      redis_mode: modeOf({ shards }),
       process_id: process.pid,
       tcp_port: port,
       server_time_usec: runtime.wall() * 1000,
@@ -92,7 +96,7 @@ const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
   errorstats: ({ statistics: { errors } }) =>
     Object.fromEntries([...errors].map(([prefix, count]) => [`errorstat_${prefix}`, `count=${count}`])),
   // This section is about Redis Cluster, that is, sharding.
-  cluster: () => ({ cluster_enabled: 0 }),
+  cluster: ({ shards }) => ({ cluster_enabled: shards === null ? 0 : 1 }),
   epaxos: ({ replica }) => {
     const { cluster, id, epoch, ready, reason } = replica.quickStatus()
     return {

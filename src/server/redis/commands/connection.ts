@@ -4,6 +4,7 @@ import { databaseAt } from '../../../store/commands/keys/keys.ts'
 import type { RespVersion } from '../../../store/encoding/resp-writer.ts'
 import { DEFAULT_USER } from '../../../store/users/users.ts'
 import { clientId, clientLine } from '../admin/clients.ts'
+import { modeOf } from '../admin/info.ts'
 import { REDIS_VERSION } from '../admin/version.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { alone, OK, type Plan, refused, replying, SYNTAX } from '../planning/plan.ts'
@@ -119,7 +120,7 @@ function hello(call: RedisCall): Plan {
     out.integer(version)
     out.text('id')
     out.integer(clientId(call.port, session))
-    for (const text of ['mode', 'standalone', 'role', 'master']) out.text(text)
+    for (const text of ['mode', modeOf(call.port), 'role', 'master']) out.text(text)
     out.text('modules')
     out.array(0)
   })
@@ -187,8 +188,9 @@ function select(call: RedisCall): Plan {
   return OK
 }
 
-function setLocalReads({ session }: RedisCall, readsLocally: boolean): Plan {
-  session.readsLocally = readsLocally
+function setLocalReads({ session, port }: RedisCall, readsLocally: boolean): Plan {
+  // Cluster clients may send `READONLY` to every node, and rely on a primary to ignore it.
+  session.readsLocally = readsLocally && port.shards === null
   return OK
 }
 

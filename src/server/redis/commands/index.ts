@@ -9,6 +9,7 @@ import { RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
 import { ACL } from './acl.ts'
 import { blockingPlan } from './blocking.ts'
+import { CLUSTER } from './cluster.ts'
 import { CONNECTION } from './connection.ts'
 import { dataPlan } from './data.ts'
 import { flushDb } from './flush.ts'
@@ -63,6 +64,7 @@ const GROUPS: readonly CommandGroup[] = [
   SERVER,
   ACL,
   SENTINEL,
+  CLUSTER,
 ]
 
 class AllCommands implements CommandTable {

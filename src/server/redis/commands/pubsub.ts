@@ -1,4 +1,5 @@
 import { effortOf, matches } from '../../../store/base/glob.ts'
+import { reads } from '../../../store/commands/handler/key-specs.ts'
 import { checkedName } from '../../../store/commands/keys/whole-databases.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role, type Roles } from '../../../store/encoding/roles.ts'
@@ -11,7 +12,10 @@ import { MAX_NOTICE_PAYLOAD_BYTES } from '../pubsub/notices.ts'
 import { RedisError } from '../resp/errors.ts'
 import type { RedisSession } from '../state/session.ts'
 
-/** Subscribing is not allowed in a transaction, because messages would come between its replies. */
+/**
+ * Subscribing is not allowed in a transaction, because messages would come between its replies. Shard channels are
+ * declared as keys, because they are routed like keys.
+ */
 export const PUBSUB: CommandGroup = {
   name: 'pubsub',
   commands: [
@@ -22,7 +26,7 @@ export const PUBSUB: CommandGroup = {
       subscribe(call, 'patterns'),
     ),
     define(
-      ['ssubscribe', -2, 'pubsub no_multi any_user'],
+      ['ssubscribe', -2, 'pubsub no_multi any_user', reads(1, -1)],
       ['channel [channel …]', 'Subscribes to shard channels.'],
       (call) => subscribe(call, 'shardChannels'),
     ),
@@ -33,14 +37,14 @@ export const PUBSUB: CommandGroup = {
       unsubscribe(call, 'patterns'),
     ),
     define(
-      ['sunsubscribe', -1, 'pubsub no_multi any_user'],
+      ['sunsubscribe', -1, 'pubsub no_multi any_user', reads(1, -1)],
       ['[channel …]', 'Unsubscribes from shard channels.'],
       (call) => unsubscribe(call, 'shardChannels'),
     ),
     define(['publish', 3, 'fast any_user'], ['channel message', 'Publishes to a channel.'], (call) =>
       publish(call, 'channels'),
     ),
-    define(['spublish', 3, 'fast any_user'], ['channel message', 'Publishes to a shard channel.'], (call) =>
+    define(['spublish', 3, 'fast any_user', reads(1)], ['channel message', 'Publishes to a shard channel.'], (call) =>
       publish(call, 'shardChannels'),
     ),
     container('pubsub', 'Inspects the subscriptions on all replicas.', [

@@ -1,5 +1,6 @@
 import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { ResultOutcome } from '../../../store/encoding/command-results.ts'
+import { hashSlotOf, type SlotRange } from '../../../store/encoding/hash-slots.ts'
 import { Role } from '../../../store/encoding/roles.ts'
 import { cacheCommand, scriptCommand, TextForm, wideScript } from '../../../store/encoding/script-command.ts'
 import { localKeys } from '../../../store/requests.ts'
@@ -92,6 +93,7 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
     version: session.version,
     isReadOnly,
     roles: roles.has(Role.write) ? null : roles,
+    slots: slotsOf(call, count),
   })
   return {
     operations: [scope === 'everything' ? wideScript(operation) : operation],
@@ -109,6 +111,15 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
       out.append(takeMessages(result.value, send))
     },
   }
+}
+
+/** In one of several shards, a script is confined to the slot of its keys, or without keys to the slots of the shard. */
+function slotsOf(call: RedisCall, keyCount: number): SlotRange | null {
+  const { shards } = call.port
+  if (!shards?.isSplit) return null
+  if (keyCount === 0) return shards.own
+  const slot = hashSlotOf(call.bytes(3))
+  return { first: slot, last: slot }
 }
 
 function load(call: RedisCall): Plan {

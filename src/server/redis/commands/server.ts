@@ -179,6 +179,8 @@ function writeDetails(command: RedisCommand | null, out: RespWriter): void {
   const { name, arity, isSubcommand, subcommands } = command
   const flags = command.flags.filter((flag) => REPORTED_FLAGS.includes(flag))
   const [first, last, step] = command.keys.range
+  // Cluster clients use `COMMAND GETKEYS` only for commands with this flag. `SORT` has a fixed and a movable key.
+  if ((first === 0 && command.keys.max > 0) || name === 'sort') flags.push('movablekeys')
   // The reported positions count the container.
   const keys = [first, last].map((at) => (isSubcommand && at > 0 ? at + 1 : at))
   out.array(10)

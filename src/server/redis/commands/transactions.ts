@@ -8,6 +8,7 @@ import { refusalOf, run } from '../planning/execute.ts'
 import { PLAN_BYTES } from '../planning/group.ts'
 import { checkKeys, Forbidden } from '../planning/permission.ts'
 import { OK, type Plan, reading, refused, replying, replyOf } from '../planning/plan.ts'
+import { CROSS_SLOT } from '../planning/routing.ts'
 import { define } from '../planning/table.ts'
 import { discarded, RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
@@ -100,6 +101,7 @@ function exec(call: RedisCall): Plan | null {
   session.queue = null
   endWatch(session, port)
   if (queue.isBroken) return refused('EXECABORT Transaction discarded because of previous errors.')
+  if (queue.isCrossSlot) return refused(CROSS_SLOT)
   if (watched !== null && watched.pending > 0) return refused('EXECABORT Transaction discarded because WATCH failed.')
   if (watched?.watches.some(({ hasChanged }) => hasChanged)) return replying((out) => out.noArray())
   let plans: readonly Plan[]

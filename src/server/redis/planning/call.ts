@@ -7,6 +7,7 @@ import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { checkedName, checkedPattern } from '../../../store/commands/keys/whole-databases.ts'
 import { storedKey } from '../../../store/encoding/databases.ts'
 import type { Accounts, Principal } from '../../auth/accounts.ts'
+import type { ShardMap } from '../../shards.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
 import type { BlockedClients } from '../blocking/waiting.ts'
 import type { Channels } from '../pubsub/channels.ts'
@@ -99,6 +100,8 @@ export interface Port {
   addressOf(id: number, session: RedisSession): string
   /** See `RedisOptions.masterName`. */
   readonly masterName: string
+  /** Null unless the port presents itself as a node of a Redis Cluster. */
+  readonly shards: ShardMap | null
   readonly host: string
   readonly port: number
   /** When the port was created, by the monotonic clock of {@link runtime}. */

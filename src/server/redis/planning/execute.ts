@@ -7,6 +7,7 @@ import { type CallContext, RedisCall, type RedisCommand } from './call.ts'
 import { PendingCall } from './call-recorder.ts'
 import { checkKeys, checkRun } from './permission.ts'
 import { asOne, type Plan, refused, replying } from './plan.ts'
+import { route } from './routing.ts'
 
 const QUEUED: Plan = replying((out) => out.status('QUEUED'), false)
 
@@ -33,6 +34,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext, pen
     session.lastCommand = command.name
     if (isTooLong) throw new RedisError(TOO_LONG)
     check(command, args, context)
+    const slot = port.shards?.isSplit ? route(command, args, port.shards) : null
     if (queue === null || command.flags.includes('not_queued')) {
       pending.args = args
       const plan = run(command, args, context)
@@ -40,7 +42,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext, pen
       return asOne(session.readsLocally && isPlainRead(command, plan, context) ? { ...plan, isLocal: true } : plan)
     }
     if (command.flags.includes('no_multi')) throw new RedisError('ERR Command not allowed inside a transaction')
-    queue.add(args, command.data === null)
+    queue.add(args, command.data === null, slot)
     pending.command = null
     return QUEUED
   } catch (error) {

@@ -18,13 +18,17 @@ export class Queue {
   bytes = 0
   /** A command was refused while being queued, so `EXEC` will abort. */
   isBroken = false
+  /** The commands have different hash slots, which one of several shards refuses. */
+  isCrossSlot = false
+  #slot: number | null = null
   #argumentCount = 0
 
   /**
    * Appends a copy of a command. Throws a `RedisError` if the queue is full.
    * @param keepsArguments the plan of the command may keep an object for each argument
+   * @param slot the hash slot of its keys; null if it has none, or if there are no other shards
    */
-  add(args: Args, keepsArguments: boolean): void {
+  add(args: Args, keepsArguments: boolean, slot: number | null = null): void {
     const size = args.reduce((sum, { length }) => sum + 4 + length, 0)
     const bytes = this.bytes + size + COST_BYTES * (keepsArguments ? 1 + args.length : 2)
     if (bytes > MAX_BYTES || this.#argumentCount + args.length > MAX_ARGUMENTS || this.commands.length === MAX_COMMANDS)
@@ -39,6 +43,8 @@ export class Queue {
     this.commands.push(command)
     this.bytes = bytes
     this.#argumentCount += args.length
+    this.#slot ??= slot
+    if (slot !== null && slot !== this.#slot) this.isCrossSlot = true
   }
 }
 

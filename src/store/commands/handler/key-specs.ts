@@ -172,9 +172,9 @@ export function afterStreams(ids: string): KeyPositions {
 
 const STAR = 0x2a
 
-/** With a star in a `BY` or `GET` pattern, a sort can read any key. */
-function sortsByOtherKeys(call: Arguments): boolean {
-  return call.args.some((arg, at) => at > 2 && /^(BY|GET)$/.test(call.word(at - 1)) && arg.includes(STAR))
+/** The `BY` and `GET` patterns that have a star, with which a sort can read any key. */
+export function sortPatternsOf(call: Arguments): readonly Uint8Array[] {
+  return call.args.filter((arg, at) => at > 2 && /^(BY|GET)$/.test(call.word(at - 1)) && arg.includes(STAR))
 }
 
 /** The position of the key after `STORE`; 0 if there is none. */
@@ -185,7 +185,7 @@ function destinationAt(call: Arguments): number {
 
 export const SORT_RO_KEYS: KeySpec = {
   ...reads(1),
-  bind: (call, database) => ({ ...split(call, [1], database), isWide: sortsByOtherKeys(call) }),
+  bind: (call, database) => ({ ...split(call, [1], database), isWide: sortPatternsOf(call).length > 0 }),
 }
 
 /** With `STORE`, the handler gets the destination before the source, and does not get the option. */
@@ -200,7 +200,7 @@ export const SORT_KEYS: KeySpec = {
     return {
       keys: [target, 1].map((at) => storedKey(database, call.args[at] as Uint8Array)),
       args: call.args.filter((_, at) => at > 1 && at !== target - 1 && at !== target),
-      isWide: sortsByOtherKeys(call),
+      isWide: sortPatternsOf(call).length > 0,
     }
   },
 }
