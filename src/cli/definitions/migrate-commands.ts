@@ -35,6 +35,7 @@ export const importing = {
     '',
     'Given any node of a Redis Cluster, it copies from all primaries. It rejects a source that may be incomplete: a',
     'replica that is not in sync, a server that is loading, a Sentinel, or a Redis Cluster that is resharding.',
+    'A target that is one of several shards gets only its own keys: run the import once for each shard.',
     ...EXIT_CODES,
     'With --check, 0 means that there are no warnings, and 1 that there are some.',
   ].join('\n'),

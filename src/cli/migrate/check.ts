@@ -25,20 +25,21 @@ export interface Findings {
 }
 
 /**
- * Reads the command statistics and settings of the source, and all keys of these databases, until `signal` is aborted.
- * It writes nothing. Rejects if a connection breaks.
+ * Reads the command statistics and settings of the source, and the wanted keys of these databases, until `signal` is
+ * aborted. It writes nothing. Rejects if a connection breaks.
  */
 export async function checkSource(
   source: Source,
   databases: readonly number[],
   signal: AbortSignal,
+  isWanted: (key: Buffer) => boolean = () => true,
 ): Promise<Findings> {
   const { warnings, notes } = await checkCommands(source)
   const census = new KeyCensus()
   for (const database of databases) {
     await source.select(database)
     for (const { server } of source.shards) {
-      for await (const keys of scanBySize([server.ask], signal)) {
+      for await (const keys of scanBySize([server.ask], signal, isWanted)) {
         await Promise.all(keys.map((key) => census.add(server.ask, database, key)))
       }
     }
@@ -85,7 +86,7 @@ async function isAdministrative(ask: Ask, name: string): Promise<boolean> {
 function* checkSettings({ shards }: Source): Generator<string> {
   const infos = shards.map(({ info }) => info)
   if (infos.some(({ isClusterNode }) => isClusterNode)) {
-    yield 'the source is a Redis Cluster: its clients must switch from cluster mode to Sentinel or a single address'
+    yield 'the source is a Redis Cluster: its clients need --redis-shards, or must leave cluster mode'
   }
   const policy = infos.map(({ fields }) => fields.maxmemory_policy).find((name) => name && name !== 'noeviction')
   if (policy !== undefined) {

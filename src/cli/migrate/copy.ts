@@ -87,7 +87,7 @@ function isEqual(one: Summary, other: Summary | null): boolean {
  * client has created the key meanwhile and it must stay, and with null if it has expired meanwhile.
  */
 async function transfer(source: Ask, target: Ask, key: Buffer, replace: boolean): Promise<Summary | 'differs' | null> {
-  const draft = new Draft(target)
+  const draft = new Draft(target, key)
   try {
     const summary = await read(source, key, (items) => draft.append(items))
     if (summary === null) return null
@@ -97,7 +97,7 @@ async function transfer(source: Ask, target: Ask, key: Buffer, replace: boolean)
     }
     const ttlMs = Math.ceil(summary.maxExpiryMs - performance.now())
     if (ttlMs <= 0) return null
-    return (await draft.publish(key, ttlMs, replace)) ? summary : 'differs'
+    return (await draft.publish(ttlMs, replace)) ? summary : 'differs'
   } finally {
     await draft.discard()
   }

@@ -1,10 +1,11 @@
 import { randomUUID } from 'node:crypto'
+import { hashSlotOf } from '../../store/encoding/hash-slots.ts'
 import type { Ask, Line, Reply } from './connection.ts'
 import { commandsOf, type Item } from './pieces.ts'
 
-/** The name of a temporary key is this prefix and a UUID. */
+/** The name of a temporary key is this prefix, a UUID, and a hash tag for the slot of its final name. */
 export const DRAFT_PREFIX = 'epaxos:unfinished:'
-const DRAFT_NAME = new RegExp(`^${DRAFT_PREFIX}[\\da-f-]{36}$`)
+const DRAFT_NAME = new RegExp(`^${DRAFT_PREFIX}[\\da-f-]{36}(\\{\\d+\\})?$`)
 
 /** The TTL of a temporary key, which removes what a killed run has left if no other run follows. */
 const DRAFT_TTL_MS = 3_600_000
@@ -14,21 +15,33 @@ export function isDraft(key: Buffer): boolean {
   return DRAFT_NAME.test(key.toString('latin1'))
 }
 
+const tagsBySlot = new Map<number, number>()
+let nextTag = 0
+
+/** Finds a number that has this hash slot. Each slot has one below 110,000. */
+function tagOf(slot: number): number {
+  for (; !tagsBySlot.has(slot); nextTag++) tagsBySlot.set(hashSlotOf(Buffer.from(String(nextTag))), nextTag)
+  return tagsBySlot.get(slot) as number
+}
+
 /**
  * The unfinished copy of one key. A collection is built under a temporary name in the target, and then renamed, so
  * clients never see a part of it. The methods reject with a `ReplyError` if the target refuses a command.
  */
 export class Draft {
   readonly #target: Ask
-  readonly #name = Buffer.from(DRAFT_PREFIX + randomUUID())
+  readonly #key: Buffer
+  readonly #name: Buffer
   /** The value of a string, which needs no temporary key. */
   #value: Buffer | null = null
   #exists = false
   /** Whether the hash has an extra field, which keeps it in existence if all the fields written so far expire. */
   #isPinned = false
 
-  constructor(target: Ask) {
+  constructor(target: Ask, key: Buffer) {
     this.#target = target
+    this.#key = key
+    this.#name = Buffer.from(`${DRAFT_PREFIX}${randomUUID()}{${tagOf(hashSlotOf(key))}}`)
   }
 
   /** Adds the next piece, which must not be empty. */
@@ -60,7 +73,8 @@ export class Draft {
    * Gives the copy its name and TTL atomically. Resolves with false if the key exists and `replace` is not set.
    * @param ttlMs infinite for no TTL
    */
-  async publish(key: Buffer, ttlMs: number, replace: boolean): Promise<boolean> {
+  async publish(ttlMs: number, replace: boolean): Promise<boolean> {
+    const key = this.#key
     const hasTtl = Number.isFinite(ttlMs)
     if (this.#value !== null) {
       const options = [...(hasTtl ? ['PX', String(ttlMs)] : []), ...(replace ? [] : ['NX'])]

@@ -24,15 +24,20 @@ export async function* scanKeys(ask: Ask, signal: AbortSignal, options: Line = B
 
 /**
  * Like {@link scanKeys} at the first server, but a batch is one key, or is small enough on all of the servers for its
- * keys to be read concurrently.
+ * keys to be read concurrently. It omits the keys that are not wanted.
  */
-export async function* scanBySize(servers: readonly [Ask, ...Ask[]], signal: AbortSignal): AsyncGenerator<Buffer[]> {
+export async function* scanBySize(
+  servers: readonly [Ask, ...Ask[]],
+  signal: AbortSignal,
+  isWanted: (key: Buffer) => boolean,
+): AsyncGenerator<Buffer[]> {
   const sizeAt = async (ask: Ask, key: Buffer) => {
     const reply = await ask(['MEMORY', 'USAGE', key]).catch(refusalOf)
     return reply instanceof ReplyError ? UNKNOWN_BYTES : Number(reply)
   }
   const maxSizeOf = async (key: Buffer) => Math.max(...(await Promise.all(servers.map((ask) => sizeAt(ask, key)))))
-  for await (const keys of scanKeys(servers[0], signal)) {
+  for await (const scanned of scanKeys(servers[0], signal)) {
+    const keys = scanned.filter(isWanted)
     const sizes = await Promise.all(keys.map(maxSizeOf))
     for (let start = 0, end = 1; start < keys.length && !signal.aborted; start = end++) {
       let total = sizes[start] as number

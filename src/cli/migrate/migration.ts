@@ -70,7 +70,7 @@ export class Migration {
     await this.#removeDrafts()
     const shards = isInSource ? this.#source.shards.map(({ server }) => server.ask) : []
     for (const shard of shards) {
-      for await (const keys of scanBySize([shard, this.#target.read], this.#signal)) {
+      for await (const keys of scanBySize([shard, this.#target.read], this.#signal, this.#target.owns)) {
         await this.#each(number, keys, (key) => copyKey(shard, this.#target, key, this.#options.replace))
       }
     }
@@ -100,7 +100,7 @@ export class Migration {
   async #missingInSource(database: number, keys: readonly Buffer[]): Promise<Buffer[]> {
     const missing: Buffer[] = []
     await this.#each(database, keys, async (key) => {
-      const owner = await this.#source.ownerOf(key)
+      const owner = this.#source.ownerOf(key)
       if ((await owner(['EXISTS', key])) === 0) missing.push(key)
       return null
     })

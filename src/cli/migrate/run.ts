@@ -90,8 +90,8 @@ async function check(job: Job, source: Source, signal: AbortSignal): Promise<boo
   return warnings.length === 0
 }
 
-function findingsOf({ only }: Job, source: Source, signal: AbortSignal): Promise<Findings> {
-  return checkSource(source, only === null ? source.databases : [only], signal)
+function findingsOf({ only }: Job, source: Source, signal: AbortSignal, target?: Target): Promise<Findings> {
+  return checkSource(source, only === null ? source.databases : [only], signal, target?.owns)
 }
 
 async function migrate(job: Job, source: Source, signal: AbortSignal): Promise<boolean> {
@@ -104,14 +104,15 @@ async function migrate(job: Job, source: Source, signal: AbortSignal): Promise<b
     if (replicationId && source.shards.some(({ info }) => info.replicationId === replicationId)) {
       throw new Error(`the source and the target are the same: ${from.url.host} and ${to.url.host} serve one data set`)
     }
-    if (name === 'import') warn(await findingsOf(job, source, signal), Number(fields.maxmemory ?? 0))
+    if (name === 'import') warn(await findingsOf(job, source, signal, target), Number(fields.maxmemory ?? 0))
     const migration = new Migration(source, target, job, signal)
     progress = () => migration.progress()
     const used = [...new Set([...source.databases, ...(databases ?? [])])].sort((a, b) => a - b)
     for (const database of only === null ? used : [only]) await migration.database(database)
     await Promise.all([source.verify(), target.verify()])
     process.stdout.write(migration.report())
-    const unnamed = only === null ? Number(source.shards[0]?.info.fields.keys_without_redis_name ?? 0) : 0
+    const counts = source.shards.map(({ info }) => Number(info.fields.keys_without_redis_name ?? 0))
+    const unnamed = only === null ? counts.reduce((sum, count) => sum + count) : 0
     if (unnamed > 0) process.stdout.write(listed([[`${unnamed} keys`, 'not copied: they have no Redis name']]))
     return !migration.isIncomplete && unnamed === 0
   } finally {

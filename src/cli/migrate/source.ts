@@ -1,15 +1,12 @@
+import { HASH_SLOTS, hashSlotOf, type SlotRange } from '../../store/encoding/hash-slots.ts'
 import { type Ask, type Login, type Reply, ReplyError } from './connection.ts'
 import { Server, type ServerInfo } from './server.ts'
-
-const SLOTS = 16_384
 
 /** How a Redis Cluster, and a server with fewer databases, refuse `SELECT`. */
 const NO_DATABASE = /not allowed in cluster mode|DB index is out of range/
 
 /** Consecutive hash slots of a Redis Cluster, and the primary that serves them. */
-interface SlotRange {
-  readonly first: number
-  readonly last: number
+interface OwnedRange extends SlotRange {
   readonly host: string
   readonly port: number
   /** The node ID of the primary. */
@@ -32,7 +29,7 @@ export class Source {
   /** Every connection that was opened. */
   readonly #servers: Server[] = []
   /** Null for a single server. */
-  #slots: readonly SlotRange[] | null = null
+  #slots: readonly OwnedRange[] | null = null
 
   /** Connects to the server of the URL, and to the rest of its cluster. Rejects if the source is not complete. */
   async connect(url: URL, login: Login): Promise<void> {
@@ -69,12 +66,11 @@ export class Source {
     }
   }
 
-  /** Resolves with the server that has the key, if any has it. */
-  async ownerOf(key: Buffer): Promise<Ask> {
-    const { ask } = (this.shards[0] as Shard).server
-    if (this.#slots === null) return ask
-    const slot = (await ask(['CLUSTER', 'KEYSLOT', key])) as number
-    const { id } = this.#slots.find(({ last }) => slot <= last) as SlotRange
+  /** The server that has the key, if any has it. */
+  ownerOf(key: Buffer): Ask {
+    if (this.#slots === null) return (this.shards[0] as Shard).server.ask
+    const slot = hashSlotOf(key)
+    const { id } = this.#slots.find(({ last }) => slot <= last) as OwnedRange
     return (this.#shards.get(id) as Shard).server.ask
   }
 
@@ -111,17 +107,18 @@ export class Source {
 }
 
 /** The slot ranges that a node knows, ascending. Rejects unless they cover all slots. */
-async function slotsOf(server: Server): Promise<SlotRange[]> {
+async function slotsOf(server: Server): Promise<OwnedRange[]> {
   const reply = (await server.ask(['CLUSTER', 'SLOTS'])) as [number, number, [Reply, number, Reply]][]
   const ranges = reply.map(([first, last, [host, port, id]]) => {
     return { first, last, host: String(host ?? ''), port, id: String(id) }
   })
   const count = ranges.reduce((sum, { first, last }) => sum + last - first + 1, 0)
-  if (count !== SLOTS) throw new Error(`the Redis Cluster of ${server.name} serves only ${count} of ${SLOTS} slots`)
+  if (count !== HASH_SLOTS)
+    throw new Error(`the Redis Cluster of ${server.name} serves only ${count} of ${HASH_SLOTS} slots`)
   return ranges.sort((a, b) => a.first - b.first)
 }
 
-function ownersOf(ranges: readonly SlotRange[]): string {
+function ownersOf(ranges: readonly OwnedRange[]): string {
   return ranges.map(({ last, id }) => `${last} ${id}`).join()
 }
 

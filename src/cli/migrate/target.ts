@@ -1,3 +1,4 @@
+import { hashSlotOf, hasSlot, type SlotRange, slotsOfCluster } from '../../store/encoding/hash-slots.ts'
 import { type Ask, type Login, ReplyError } from './connection.ts'
 import { Server, type ServerInfo } from './server.ts'
 
@@ -10,6 +11,7 @@ export class Target {
   readonly write: Ask
   /** The server's `INFO` at the start of the run. */
   readonly info: ServerInfo
+  readonly #slots: SlotRange
   readonly #reader: Server
   readonly #writer: Server
 
@@ -17,16 +19,17 @@ export class Target {
     this.read = reader.ask
     this.write = writer.ask
     this.info = info
+    this.#slots = slotsOfCluster(info.fields.cluster ?? '')
     this.#reader = reader
     this.#writer = writer
   }
 
-  /** Rejects if the server cannot be reached, refuses the login, or cannot accept writes of all keys. */
+  /** Rejects if the server cannot be reached, refuses the login, or cannot accept writes of all its keys. */
   static async open(url: URL, login: Login): Promise<Target> {
     const reader = await Server.open(url, login)
     try {
       const info = await reader.survey()
-      if (info.isClusterNode)
+      if (info.isClusterNode && !info.isEpaxos)
         throw new Error(`${reader.name} is in a Redis Cluster: the target must be a single server`)
       if (info.fields.role === 'slave') throw new Error(`${reader.name} is a replica: the target must be a primary`)
       return new Target(reader, await Server.open(url, login), info)
@@ -35,6 +38,9 @@ export class Target {
       throw error
     }
   }
+
+  /** Whether a key belongs in the target: every key does, unless the target is one of several shards. */
+  readonly owns = (key: Buffer): boolean => hasSlot(this.#slots, hashSlotOf(key))
 
   get bytesWritten(): number {
     return this.#writer.bytesWritten

@@ -11,10 +11,19 @@ import { converse } from '../../server/redis/compatibility/conversation.ts'
 import type { RealRedis } from '../../server/redis/real-redis.ts'
 import { type CliResult, killAllCli, runCli } from '../../support/cli.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
-import { freePorts } from '../../support/ports.ts'
 import { isAvailable, requiring } from '../../support/requirements.ts'
 import { rejects } from '../../support/throws.ts'
-import { ask, before, cleanUp, cleanups, newFolder, startProxy, startRedis, untilReply } from './redis-servers.ts'
+import {
+  ask,
+  before,
+  cleanUp,
+  cleanups,
+  newFolder,
+  startProxy,
+  startRedis,
+  startRedisCluster,
+  untilReply,
+} from './redis-servers.ts'
 
 const test = suite('epaxos import checks its source and its copies')
 const withRedis = requiring(test, 'Redis 8')
@@ -51,24 +60,6 @@ async function assertRefused(port: number, message: RegExp): Promise<void> {
   const { code, stderr } = await runImport(port, ['--replace', '--delete'])
   assert.equal([code, ...(await target('get precious'))], [4, '$1 1'])
   assert.match(stderr, message)
-}
-
-const SLOT_RANGES = ['0 5460', '5461 10922', '10923 16383']
-
-/** Starts a Redis Cluster with one primary for each range of slots. */
-async function startRedisCluster(ranges = SLOT_RANGES): Promise<RealRedis[]> {
-  const nodes: RealRedis[] = []
-  for (const [index, range] of ranges.entries()) {
-    const [busPort] = await freePorts(1)
-    const options = ['--cluster-enabled', 'yes', '--cluster-require-full-coverage', 'no']
-    const node = await startRedis(...options, '--cluster-port', String(busPort))
-    await ask(node, `cluster set-config-epoch ${index + 1}`, `cluster addslotsrange ${range}`)
-    for (const other of nodes) await ask(other, `cluster meet 127.0.0.1 ${node.port} ${busPort}`)
-    nodes.push(node)
-  }
-  const formed = new RegExp(`cluster_state:ok.*cluster_size:${ranges.length}`, 's')
-  for (const node of nodes) await untilReply(node, 'cluster info', formed)
-  return nodes
 }
 
 const idOf = async (node: RealRedis) => (await ask(node, 'cluster myid')).split('\r\n')[1]

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { RealRedis, redisBinary } from '../../server/redis/real-redis.ts'
+import { freePorts } from '../../support/ports.ts'
 
 export const cleanups: (() => void)[] = []
 
@@ -33,6 +34,24 @@ export async function ask(redis: RealRedis, ...lines: string[]): Promise<string>
 
 export async function untilReply(redis: RealRedis, line: string, pattern: RegExp): Promise<void> {
   while (!pattern.test(await ask(redis, line))) await pause(50)
+}
+
+const SLOT_RANGES = ['0 5460', '5461 10922', '10923 16383']
+
+/** Starts a Redis Cluster with one primary for each range of slots. */
+export async function startRedisCluster(ranges = SLOT_RANGES): Promise<RealRedis[]> {
+  const nodes: RealRedis[] = []
+  for (const [index, range] of ranges.entries()) {
+    const [busPort] = await freePorts(1)
+    const options = ['--cluster-enabled', 'yes', '--cluster-require-full-coverage', 'no']
+    const node = await startRedis(...options, '--cluster-port', String(busPort))
+    await ask(node, `cluster set-config-epoch ${index + 1}`, `cluster addslotsrange ${range}`)
+    for (const other of nodes) await ask(other, `cluster meet 127.0.0.1 ${node.port} ${busPort}`)
+    nodes.push(node)
+  }
+  const formed = new RegExp(`cluster_state:ok.*cluster_size:${ranges.length}`, 's')
+  for (const node of nodes) await untilReply(node, 'cluster info', formed)
+  return nodes
 }
 
 /**
