@@ -38,7 +38,8 @@ const storePart = (...below) => [[...CORE, ...within('store', ...below)]]
 const STORE = [...CORE, 'store']
 const DASHBOARD = [...STORE, 'consensus/trace', 'tools/planner', 'tools/dashboard']
 const PLAYGROUND = [...DASHBOARD, 'tools/playground']
-const SERVER = [...consensus('execution', 'tls', 'transport', 'node'), 'store', 'store/requests.ts', 'server/auth']
+const SERVED = [...consensus('execution', 'tls', 'transport', 'node'), 'store', 'store/requests.ts']
+const SERVER = [...SERVED, 'server/shards.ts', 'server/auth']
 const HTTP = [...SERVER, ...CODECS, ...consensus('metrics', 'trace'), 'server/websocket', 'client', 'tools/dashboard']
 
 /**
@@ -107,6 +108,7 @@ const LAYERS = {
 
   server: [[]],
   'server/outages.ts': [['consensus/transport', 'consensus/node/base'], NODE],
+  'server/shards.ts': [SERVED],
   'server/auth': [SERVER, NODE],
   'server/websocket': [[...SERVER, ...CODECS], NODE],
   'server/redis': [[...SERVER, 'consensus/system', 'store/scripting/lua', 'server/outages.ts'], NODE],

@@ -131,6 +131,8 @@ class Reader {
     const terminal = new Terminal(this.#folder, {
       ...plainEnvironment(),
       HOME: home,
+      // Under xterm, `redis-cli --cluster` writes colours even to a pipe.
+      TERM: 'dumb',
       PATH: `${home}:${process.env.PATH}`,
       EPAXOS_CLIENT_PORT: this.#here('7001', ''),
       EPAXOS_PEER_PORT: this.#here('7101', ''),

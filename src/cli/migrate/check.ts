@@ -32,7 +32,7 @@ export async function checkSource(
   source: Source,
   databases: readonly number[],
   signal: AbortSignal,
-  isWanted: (key: Buffer) => boolean = () => true,
+  isWanted?: (key: Buffer) => boolean,
 ): Promise<Findings> {
   const { warnings, notes } = await checkCommands(source)
   const census = new KeyCensus()

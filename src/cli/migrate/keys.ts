@@ -29,7 +29,7 @@ export async function* scanKeys(ask: Ask, signal: AbortSignal, options: Line = B
 export async function* scanBySize(
   servers: readonly [Ask, ...Ask[]],
   signal: AbortSignal,
-  isWanted: (key: Buffer) => boolean,
+  isWanted: (key: Buffer) => boolean = () => true,
 ): AsyncGenerator<Buffer[]> {
   const sizeAt = async (ask: Ask, key: Buffer) => {
     const reply = await ask(['MEMORY', 'USAGE', key]).catch(refusalOf)

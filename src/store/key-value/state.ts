@@ -41,8 +41,8 @@ export function releaseKeys({ keyspace, reserved }: StoreState): Iterable<void> 
 }
 
 /**
- * Reduces the state of a backup of the cluster `source` to the keys of the shard `cluster`. Throws an `EpaxosError` with
- * code `configuration` if the backup lacks some of its hash slots.
+ * Reduces the state of a backup of the cluster `source` to the keys of the shard `cluster`. Throws an `EpaxosError`
+ * with code `configuration` if the backup lacks some of its hash slots.
  */
 export function keepOwnKeys(state: StoreState, cluster: string, source: string): void {
   const [own, present] = [slotsOfCluster(cluster), slotsOfCluster(source)]

@@ -171,11 +171,11 @@ withRedis('after the program or a replica is killed halfway, in either direction
 withRedis('a hash is copied although all fields of its first piece expire on the way', async () => {
   const copy = await startRedis()
   const connection = await RespConnection.open(new URL(urlOf(copy.port)), {})
-  const draft = new Draft(connection.ask)
+  const draft = new Draft(connection.ask, Buffer.from('hash'))
   await draft.append([{ command: 'HSET', args: ['gone', '1'], expiryMs: 1 }])
   await draft.append([{ command: 'HSET', args: ['kept', '1'] }])
   assert.ok(await draft.finish())
-  await draft.publish(Buffer.from('hash'), Number.POSITIVE_INFINITY, false)
+  await draft.publish(Number.POSITIVE_INFINITY, false)
   connection.close()
   assert.equal(await converse(copy.port, ['hkeys hash', 'pttl hash']), ['*1 $4 kept', ':-1'])
 })

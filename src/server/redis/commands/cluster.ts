@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto'
 import { HASH_SLOTS, hashSlotOf, slotsText } from '../../../store/encoding/hash-slots.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { Shard, ShardMap } from '../../shards.ts'
@@ -7,7 +6,7 @@ import { replying } from '../planning/plan.ts'
 import { container, define } from '../planning/table.ts'
 import { RedisError } from '../resp/errors.ts'
 
-/** To the clients of Redis Cluster, each shard is one primary that has no replicas and never fails over. */
+/** To a Redis Cluster client, each shard is one primary that has no replicas and never fails over. */
 export const CLUSTER: CommandGroup = {
   name: 'cluster',
   commands: [
@@ -31,8 +30,8 @@ function describing(write: (out: RespWriter, map: ShardMap, call: RedisCall) => 
 }
 
 /** The node ID depends only on the slots, so that all replicas of all shards report the same one. */
-function idOf(shard: Shard): string {
-  return createHash('sha1').update(slotsText(shard)).digest('hex')
+function idOf({ first, last }: Shard): string {
+  return (first * HASH_SLOTS + last).toString(16).padStart(8, '0').repeat(5)
 }
 
 function slots(out: RespWriter, { all }: ShardMap): void {

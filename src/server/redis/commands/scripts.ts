@@ -113,7 +113,7 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
   }
 }
 
-/** In one of several shards, a script is confined to the slot of its keys, or without keys to the slots of the shard. */
+/** In one of several shards, a script is confined to the slot of its keys, or without keys to those of the shard. */
 function slotsOf(call: RedisCall, keyCount: number): SlotRange | null {
   const { shards } = call.port
   if (!shards?.isSplit) return null
