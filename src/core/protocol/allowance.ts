@@ -67,8 +67,7 @@ export function chargeResponse(context: Context, peer: number, bytes: number): v
 export function respondTruncated(context: Context, to: number, row: number, slot: number): void {
   context.counts.truncatedResponses++
   chargeResponse(context, to, 0)
-  const executed = context.durably.set.vector
-  context.sendNow(to, { type: MessageType.truncated, epoch: context.epoch, row, slot, executed })
+  context.sendNow(to, { type: MessageType.truncated, epoch: context.epoch, row, slot })
 }
 
 /** The peer no longer has the outcome of an instance. If it is still open here, only a checkpoint can supply it. */

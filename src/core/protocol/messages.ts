@@ -185,13 +185,9 @@ export interface Ask extends About {
   readonly count: number
 }
 
-/**
- * The sender has executed the instance and has truncated it, or only its batch (then the Commit follows). It has
- * durably executed everything up to `executed`.
- */
+/** The sender has executed the instance and has truncated it, or only its batch (then the Commit follows). */
 export interface Truncated extends About {
   readonly type: typeof MessageType.truncated
-  readonly executed: Vector
 }
 
 /** Which client requests a replica refuses. The core only carries this value. */

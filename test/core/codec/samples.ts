@@ -109,12 +109,11 @@ export function message(random: Random, type: MessageType, replicas: number): An
     case MessageType.batchFootprint:
       return { type, ...id, footprint: batch(random).footprint }
     case MessageType.tryRecover:
+    case MessageType.truncated:
     case MessageType.batchMissing:
       return { type, ...id }
     case MessageType.ask:
       return { type, ...id, slot: Math.min(id.slot, 2 ** 52), count: 1 + random.below(256) }
-    case MessageType.truncated:
-      return { type, ...id, executed: vector(random, replicas) }
     case MessageType.heartbeat: {
       const ms = () => random.below(2 ** 41) + random.below(1000) / 1000
       const committed = vector(random, replicas)
@@ -124,7 +123,7 @@ export function message(random: Random, type: MessageType, replicas: number): An
         state: uint53(random),
         sums: vector(random, replicas),
         rowFloor: uint53(random),
-        wallMs: 0,
+        wallMs: random.below(2 ** 41),
         refuses: random.below(3),
         memoryLimit: random.below(3),
         diskLimit: random.below(3),

@@ -462,23 +462,21 @@ function writeAsk(to: Writer, value: types.Ask): void {
 }
 
 function readTruncated(from: Reader): types.Truncated {
-  from.enter('Truncated', 2)
+  from.enter('Truncated', 1)
   const about = from.struct(0, 16, 'about')
   return {
     type: 14,
     epoch: from.view.getUint32(about, true),
     row: from.within(from.view.getUint32(about + 4, true), 0, from.replicas - 1, 'row'),
     slot: from.within(from.uint53At(about + 8, 'slot'), 1, Infinity, 'slot'),
-    executed: from.uint53s(1, 'executed'),
   }
 }
 
-const TRUNCATED = shape(0x50585045, 14, 24, [4, 20])
+const TRUNCATED = shape(0x50585045, 14, 20, [4])
 
 function writeTruncated(to: Writer, value: types.Truncated): void {
   to.begin(TRUNCATED)
   to.instance(value.epoch, value.row, value.slot)
-  to.uint53s(value.executed, 'executed')
 }
 
 function readHeartbeat(from: Reader): types.Heartbeat {

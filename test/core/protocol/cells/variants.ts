@@ -159,7 +159,7 @@ export const VARIANTS: Readonly<Record<string, readonly Variant[]>> = {
     variant('Nack(13)', RECOVERER, nack(13)),
     variant('TryRecover', 3, (about) => ({ type: MessageType.tryRecover, ...about })),
     variant('Ask', 3, (about) => ({ type: MessageType.ask, ...about, count: 1 })),
-    variant('Truncated', 3, (about) => ({ type: MessageType.truncated, ...about, executed: NONE })),
+    variant('Truncated', 3, (about) => ({ type: MessageType.truncated, ...about })),
     variant('Heartbeat', 3, () => ({
       type: MessageType.heartbeat,
       epoch: 0,
