@@ -120,10 +120,9 @@ scenario(
   clears('work', 5000, { completed: 5000 }),
 )
 
-// The payload of these jobs is one UUID. Only about 92,000 jobs of 1 kB fit the credit, as docs/redis.md says.
 scenario(
-  'BullMQ drains 100,000 small jobs',
-  { backlog: ['bullmq.mjs', 'fillWaitingSmall', 100_000] },
+  'BullMQ drains 100,000 jobs of 1 kB',
+  { backlog: ['bullmq.mjs', 'fillWaiting', 100_000] },
   clears('drain', 'drained', { keys: 0 }),
 )
 

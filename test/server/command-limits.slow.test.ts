@@ -46,7 +46,7 @@ test('a command above a limit changes nothing, and its error names the flag', as
     redis.write(`${script('while true do end')}${script("return #string.rep('x', 3e6)")}`)
     redis.write(`setrange large 2000 x\r\ngetdel large\r\nget large\r\nexists k large\r\n`)
     const replies = await redis.replies(6)
-    assert.match(replies[0] as string, /^-ERR command too large: .* 500 ms .*--max-command-work-ms/)
+    assert.match(replies[0] as string, /^-ERR command too large: .* 600 ms .*--max-command-work-ms/)
     assert.match(
       replies[1] as string,
       /^-ERR command too large: .* 2097152 bytes .*--max-command-memory-bytes/,
@@ -84,7 +84,7 @@ test('the log names a script that uses the work credit or is refused, and CONFIG
     redis.write(`multi\r\nset other v\r\nevalsha ${sha} 1 k 4000000\r\nexec\r\n`)
     assert.match(
       (await redis.replies(4))[3] as string,
-      /10 ms .*CONFIG SET max-command-work-ms.*this attempt changed nothing/,
+      /12 ms .*CONFIG SET max-command-work-ms.*this attempt changed nothing/,
     )
     assert.match(await redis.ask(`evalsha ${sha} 1 k 4000000`), /more than 2 ms/)
     assert.equal(

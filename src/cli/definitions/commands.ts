@@ -43,7 +43,7 @@ export const commonFlags = {
     COMMAND_LIMIT_RANGES.maxCommandWorkMs,
     COMMAND_LIMITS.maxCommandWorkMs,
   ),
-  workCredit: toggle('let a rare write use five times --max-command-work-ms, up to 1625 ms, to clear a backlog', true),
+  workCredit: toggle('let a rare write use six times --max-command-work-ms, up to 1950 ms, to clear a backlog', true),
   maxCommandMemoryBytes: integer(
     'N',
     'maximum transient memory of one command, script or transaction; every replica needs it',

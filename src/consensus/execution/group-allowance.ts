@@ -126,7 +126,7 @@ const TRIAL_SHARE = 1 / 5
 const MIN_TRIAL_WORK = 100_000
 
 /** The multiple that a write gets on credit. */
-const CREDIT_FACTOR = 5
+const CREDIT_FACTOR = 6
 
 /** The trial and the credit grow with the limit only up to this one, in ns. Unlike a default, it is in the format. */
 const MAX_BASE_WORK = 325e6

@@ -90,7 +90,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * Work is estimated, not measured. A command that needs more fails with `too_large`. Default 325.
    */
   readonly maxCommandWorkMs?: number
-  /** Whether a rare write may use five times {@link maxCommandWorkMs}, up to 1,625 ms. Default true. */
+  /** Whether a rare write may use six times {@link maxCommandWorkMs}, up to 1,950 ms. Default true. */
   readonly workCredit?: boolean
   /** Like {@link maxCommandWorkMs}, for the transient memory in bytes. Default 134,217,728 (128 MiB). */
   readonly maxCommandMemoryBytes?: number

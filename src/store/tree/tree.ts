@@ -8,8 +8,9 @@ import { type Leaf, MAX_LEAF_BYTES, MAX_LEAF_ENTRIES } from './nodes.ts'
 
 /** The cost of one comparison in a search, without its bytes, in ns. */
 const COMPARISON_WORK = 15
-/** The further cost of each byte of a long common prefix in such a comparison, in ns. */
+/** The further cost of each byte of a common prefix in such a comparison, beyond a short one, in ns. */
 const PREFIX_BYTE_WORK = 3
+const SHORT_PREFIX_BYTES = 32
 /** The further cost of a change in a large keyed tree and of its rollback, which miss the CPU's caches, in ns. */
 const LARGE_TREE_WORK = 500
 const LARGE_TREE_ENTRIES = 16_384
@@ -192,12 +193,12 @@ export class Tree {
     const comparisons = 33 - Math.clz32(this.count)
     meter.spend(comparisons * (COMPARISON_WORK + (key.length >>> 2)))
     const leaf = this.#nodes.seekKey(key, 0, key.length)
-    if (key.length <= SHORT_ENTRY_BYTES || this.count < 2) return leaf
+    if (key.length <= SHORT_PREFIX_BYTES || this.count < 2) return leaf
     // The real comparisons depend on the layout, so the previous entry stands for them all; at rank 0, the second does.
     const { index, rank } = cursor
     const near = index > 0 ? leaf : this.#nodes.seek(rank > 0 ? rank - 1 : 1)
     const common = near.commonPrefix(index > 0 ? index - 1 : cursor.index, key)
-    meter.spend(comparisons * PREFIX_BYTE_WORK * Math.max(0, common - SHORT_ENTRY_BYTES))
+    meter.spend(comparisons * PREFIX_BYTE_WORK * Math.max(0, common - SHORT_PREFIX_BYTES))
     return index > 0 ? leaf : this.#nodes.seekKey(key, 0, key.length)
   }
 

@@ -38,9 +38,9 @@ test('a group halts when its writes have used their share of work, and no work i
 const MS = 1e6
 
 for (const [limitMs, trialMs, creditMs] of [
-  [100, 20, 500],
-  [325, 65, 1625],
-  [1000, 65, 1625],
+  [100, 20, 600],
+  [325, 65, 1950],
+  [1000, 65, 1950],
   [7000, 65, 7000],
 ] as const) {
   test(`with a limit of ${limitMs} ms, a trial has ${trialMs} ms, and a write on credit ${creditMs} ms`, () => {

@@ -140,6 +140,12 @@ test('a search pays for a long common prefix, and the same however the tree is d
   const similar = (at: number) => String(at).padStart(300)
   assert.ok(Math.min(...works(similar, 1)) > Math.max(...works((at) => String(at).padEnd(300), 1)) + 3000)
   assert.equal(works(similar, 1), works(similar, 77))
+  for (const length of [24, 36, 64]) {
+    const padded = (at: number) => String(at).padStart(length)
+    const unrelated = works((at) => String(at).padEnd(length), 1)
+    assert.is(Math.min(...works(padded, 1)) > Math.max(...unrelated), length > 32, `${length} bytes`)
+    assert.equal(works(padded, 1), works(padded, 77))
+  }
 })
 
 test('what a listener reads is not charged to the command', () => {

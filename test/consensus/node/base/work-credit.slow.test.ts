@@ -42,7 +42,7 @@ test('an endless script in a loop at every replica gets it once per replica in 2
 
 test('a wedged queue recovers when the closure ends, which neither a new epoch nor a pause has moved', () =>
   withStores(async ({ sites: [first, second], sleep }) => {
-    assert.is(await run(first, ENDLESS_MS), '1625 ms')
+    assert.is(await run(first, ENDLESS_MS), '1950 ms')
     const closedMs = second.process.now()
     for (const isReadOnly of [true, false]) {
       await first.runner.change({ kind: 'writes', isReadOnly }, false)
@@ -58,7 +58,7 @@ test('a wedged queue recovers when the closure ends, which neither a new epoch n
 test('every replica pays for the work above the limit, and a long pause closes only its own credit', () =>
   withStores(async ({ sites: [first, second], sleep }) => {
     for (let round = 0; round < 10; round++) assert.is(await run(first, 320), 'ok')
-    assert.equal([await run(first, 1100), await run(first, 1100), await run(second, 400)], ['ok', 'ok', '325 ms'])
+    assert.equal([await run(first, 1300), await run(first, 1300), await run(second, 400)], ['ok', 'ok', '325 ms'])
     second.process.blocks(3000)
     await sleep(4.9 * MINUTE_MS)
     assert.equal([await run(second, 400), await run(first, 400)], ['325 ms', 'ok'])
@@ -68,14 +68,14 @@ test('every replica pays for the work above the limit, and a long pause closes o
 
 test('a raised limit applies at one replica and across epochs, and costs no credit', () =>
   withStores(async ({ sites: [first, second], sleep }) => {
-    const script = ['eval', 'return 1', '0', working(1900)]
+    const script = ['eval', 'return 1', '0', working(1980)]
     assert.equal(await first.redis().pipeline([['config', 'set', 'max-command-work-ms', '2000'], script]), ['OK', 1])
     for (const isReadOnly of [true, false]) {
       await first.runner.change({ kind: 'writes', isReadOnly }, false)
       await sleep(3000)
     }
-    assert.equal([await run(first, 1900), await run(first, ENDLESS_MS)], ['ok', '2000 ms'])
-    assert.equal([await run(second, 1000), await run(second, 1900)], ['ok', '1625 ms'])
+    assert.equal([await run(first, 1980), await run(first, ENDLESS_MS)], ['ok', '2000 ms'])
+    assert.equal([await run(second, 1000), await run(second, 1980)], ['ok', '1950 ms'])
     await first.redis().call('config', 'set', 'max-command-work-ms', '0')
     assert.is(await run(first, 400), '325 ms')
   }))
@@ -98,10 +98,10 @@ test('a restart resets it, and the replay costs none', async () => {
       .replica(id)
       .put(working(ms), 'v')
       .then(() => 'ok', String)
-  assert.match(await put(0, ENDLESS_MS), /more than 1625 ms/)
+  assert.match(await put(0, ENDLESS_MS), /more than 1950 ms/)
   await cluster.advance(2000)
   await cluster.restart(0)
-  assert.equal(latest.attemptsMs, [65, 1625])
+  assert.equal(latest.attemptsMs, [65, 1950])
   assert.match(await put(1, 400), /more than 325 ms/)
   assert.is(await put(0, 400), 'ok')
   await cluster.close()

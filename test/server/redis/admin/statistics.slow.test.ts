@@ -89,7 +89,7 @@ test('scripts cannot create an unlimited number of error counters', async () => 
 test('the slow log names a command that comes near a limit or exceeds it, and no other', async () => {
   await pipeline('set a 1', 'setbit large 6000000 1', 'get a', 'eval "while true do end" 0', 'get a')
   const log = await client.ask('slowlog get')
-  assert.match(log, /^\*2 .*eval .*used 500% of --max-command-work-ms.*setbit .*used 7\d% of --max-command-memory/)
+  assert.match(log, /^\*2 .*eval .*used 600% of --max-command-work-ms.*setbit .*used 7\d% of --max-command-memory/)
 })
 
 test('the slow log shortens arguments, keeps the newest entries, and has no password', async () => {

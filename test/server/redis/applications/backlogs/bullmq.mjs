@@ -35,7 +35,6 @@ const drain = (one) =>
 
 await runSteps({
   fillWaiting: async (count) => multiply(await queue.add('job', { text: SMALL }), 'wait', count),
-  fillWaitingSmall: async (count) => multiply(await queue.add('job', { user: randomUUID() }), 'wait', count),
   async fillCompleted(count) {
     const job = await queue.add('job', { text: SMALL })
     await work()
