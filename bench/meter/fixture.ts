@@ -4,6 +4,7 @@ import { fromLatin1 } from '../../src/core/base/bytes.ts'
 import { KeyValueStore } from '../../src/embedded/key-value-store.ts'
 import { Arguments, ReplyError } from '../../src/store/commands/handler/arguments.ts'
 import { type CommandDefinition, takes } from '../../src/store/commands/handler/definition.ts'
+import { Seeds, stampCommand } from '../../src/store/commands/operations.ts'
 import { MAX_VALUE_BYTES, sequenceCommand } from '../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { scriptCommand, wideScript } from '../../src/store/encoding/script-command.ts'
@@ -88,12 +89,12 @@ export class Fixture {
   }
 
   /** Encodes a call; null if the Redis port would refuse it before it reaches the store. */
-  encode(definition: CommandDefinition, args: readonly string[]): Uint8Array | null {
+  encode(definition: CommandDefinition, args: readonly string[], version: 2 | 3 = 2): Uint8Array | null {
     const call = new Arguments(definition.name, [definition.name, ...args].map(fromLatin1))
     if (!takes(definition, call.args.length)) return null
     try {
       const bound = definition.keys.bind(call, 0)
-      return this.#stamped(dataCommand(definition.name, bound.keys, bound.args, 2, bound.isWide))
+      return this.#stamped(dataCommand(definition.name, bound.keys, bound.args, version, bound.isWide))
     } catch (error) {
       if (error instanceof ReplyError) return null
       throw error
@@ -107,8 +108,9 @@ export class Fixture {
     return this.#stamped(wideScript(scriptCommand({ ...script, isReadOnly: false })))
   }
 
+  /** The seed is fixed, so that a call does not depend on those that were encoded before it. */
   #stamped(command: Uint8Array): Uint8Array {
-    this.store.stamp(command, 0, command.length, () => NOW_MS)
+    stampCommand(command, 0, command.length, () => NOW_MS, new Seeds(1, 2))
     return command
   }
 }

@@ -19,6 +19,7 @@ import { CONTRACT } from './replica/contract.ts'
 import { COST } from './replica/cost.ts'
 import { DIVERGENCE } from './replica/divergence.ts'
 import { EXECUTION } from './replica/execution.ts'
+import { FORMATS } from './replica/formats.ts'
 import { MEMBERS } from './replica/members.ts'
 import { OUTAGES } from './replica/outages.ts'
 import { PROPOSALS } from './replica/proposals.ts'
@@ -45,6 +46,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...EPOCH_RULES,
   ...CHANGES,
   ...CLUSTER_VERSIONS,
+  ...FORMATS,
   ...EXECUTION,
   ...CONTRACT,
   ...ALLOWANCES,

@@ -1,19 +1,27 @@
 // biome-ignore-all lint/suspicious/noThenProperty: the branch of a transaction is named so
 
-import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
-import { encodeExpire, encodeGroup, encodeSweep, encodeTick } from '../../../src/consensus/execution/groups.ts'
+import { ALLOWANCE_BYTES, appendAllowance } from '../../../src/consensus/execution/group-allowance.ts'
+import {
+  encodeExpire,
+  encodeGroup,
+  encodeSweep,
+  encodeTick,
+  GroupKind,
+} from '../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import type { ClusterVersion } from '../../../src/core/protocol/cluster-version.ts'
+import { meter } from '../../../src/store/base/meter.ts'
 import * as commands from '../../../src/store/encoding/commands.ts'
 import { Code } from '../../../src/store/encoding/commands.ts'
 import { parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
 import * as strings from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { deleteUserCommand, putUserCommand } from '../../../src/store/users/users.ts'
-import { assertSameInFormat } from '../../support/formats/format-digest.ts'
+import { assertSameInFormat, type Entry, type Samples } from '../../support/formats/format-digest.ts'
+import { applyMetered } from '../../support/machines/metered.ts'
 import { Random } from '../../support/random.ts'
 import {
   appendCommand,
@@ -30,12 +38,6 @@ import {
 import { Replica } from './support.ts'
 
 const test = suite('the effect of commands')
-
-/** For each format version, a digest of the effects of a few thousand commands. */
-const KNOWN: Readonly<Record<number, string>> = { 12: '9af6635cc45b014a1c1ee71fb034a578' }
-
-const CHANGED =
-  'Commands do something else than before (a result, a state, a footprint, a sweep of sessions), or one is new'
 
 const EXPIRE_CONDITIONS = ['always', 'none', 'some', 'later', 'earlier', 'someEarlier'] as const
 /** So small that sweeps have something to do. */
@@ -143,44 +145,88 @@ class Commands {
   }
 }
 
-test('is the same in all binaries with this format version', () => assertSameInFormat(digestAt, KNOWN, CHANGED))
+test('is the same in all binaries with this format version', () =>
+  assertSameInFormat('execution', (version) => [
+    ...numbersOf('opcode', Code),
+    ...numbersOf('group kind', GroupKind),
+    ['sessions and effects', () => effectsAt(version)],
+    ['charges', () => chargesAt(version)],
+    ['allowances', () => allowancesAt(version)],
+  ]))
 
-function digestAt(clusterVersion: ClusterVersion): string {
+function numbersOf(what: string, numbers: Readonly<Record<string, number>>): Entry[] {
+  return Object.entries(numbers).map(([name, number]) => [`${what} ${name}`, () => [String(number)]])
+}
+
+function machineAt(version: ClusterVersion): KeyValueMachine {
+  const machine: StateMachine & KeyValueMachine = new KeyValueMachine(undefined, undefined, () => 0.5)
+  machine.versioning?.useVersion(version)
+  return machine
+}
+
+function* chargesAt(version: ClusterVersion): Samples {
+  const drawn = new Commands(new Random(1))
+  const machine = machineAt(version)
+  for (let i = 0; i < 1000; i++) {
+    const command = drawn.next()
+    machine.stamp(command, 0, command.length, () => drawn.nowMs++)
+    yield* [command, `${applyMetered(machine, command).work} ${meter.peakMemory} ${machine.liveBytes}`]
+  }
+}
+
+/** The allowances are so small that many groups halt or fail, with and without the work credit. */
+function* allowancesAt(version: ClusterVersion): Samples {
   const random = new Random(1)
   const drawn = new Commands(random)
-  const machine: StateMachine & KeyValueMachine = new KeyValueMachine()
-  machine.versioning?.useVersion(clusterVersion)
+  const replica = new Replica(machineAt(version))
+  const keys = new FootprintBuilder()
+  const size = () => random.pick([random.below(400), 1 << 20, 1 << 20])
+  const flag = () => random.chance(0.5)
+  for (let i = 0; i < 1000; i++) {
+    const group = encodeGroup([drawn.next(), drawn.next()])
+    prepareGroup(group, replica.machine, keys, () => drawn.nowMs++)
+    const limits = { work: random.pick([1000, 4000, 1e6]), memory: size(), reply: size(), growth: size(), room: size() }
+    const flags = { isReplyFinal: flag(), isTrial: flag(), hasWorkCredit: flag(), hasMoveRoom: flag() }
+    const bytes = Buffer.concat([group], group.length + ALLOWANCE_BYTES)
+    appendAllowance(bytes, 0, group.length, { ...limits, ...flags, stream: undefined })
+    const results = replica.resultsOf({ footprint: keys.take(), commands: bytes }) as Uint8Array
+    yield* [bytes, results, replica.executor.stateHash()]
+  }
+}
+
+function* effectsAt(version: ClusterVersion): Samples {
+  const random = new Random(1)
+  const drawn = new Commands(random)
+  const machine = machineAt(version)
   const replica = new Replica(machine, 0, LIMITS)
-  const digest = createHash('sha256').update(JSON.stringify(Code))
   const keys = new FootprintBuilder()
   const requests = new Map<string, number>()
-  const run = (group: Uint8Array, row = 0) => {
+  const run = (group: Uint8Array, row = 0): Samples => {
     const footprint = keys.take()
-    digest.update(footprint).update(JSON.stringify(replica.execute({ footprint, commands: group }, row)))
-    digest.update(replica.executor.stateHash())
+    const results = replica.execute({ footprint, commands: group }, row)
+    return [group, footprint, JSON.stringify(results), replica.executor.stateHash()]
   }
   const propose = (group: Uint8Array) => {
     prepareGroup(group, machine, keys, () => drawn.nowMs)
-    run(group)
+    return run(group)
   }
   for (let i = 0, ticks = 0; i < 2000; i++) {
     drawn.nowMs += random.below(20)
     const due = [...machine.expiries.due(drawn.nowMs, () => true)].slice(0, 3) as Uint8Array[]
-    if (due.length > 0) propose(encodeGroup(due))
+    if (due.length > 0) yield* propose(encodeGroup(due))
     const made = Array.from({ length: 1 + random.below(3) }, () => drawn.next())
     const session = `s${random.below(30)}`
     const first = (requests.get(session) ?? 0) + 1
     // Some requests are retried.
     if (random.chance(0.9)) requests.set(session, first + made.length - 1)
     const acknowledged = Math.max(0, first - 1 - random.below(9))
-    propose(encodeGroup(made, random.chance(0.5) ? { session, first, acknowledged } : undefined))
-    if (random.chance(0.01)) propose(encodeExpire(session))
-    if (i % 50 === 0) run(encodeSweep(replica.executor.sessions.generation, i % 100 === 0 ? 0 : 20_000))
-    if (i % 100 === 0) for (const row of [0, 1]) run(encodeTick(ticks, 0), row)
+    yield* propose(encodeGroup(made, random.chance(0.5) ? { session, first, acknowledged } : undefined))
+    if (random.chance(0.01)) yield* propose(encodeExpire(session))
+    if (i % 50 === 0) yield* run(encodeSweep(replica.executor.sessions.generation, i % 100 === 0 ? 0 : 20_000))
+    if (i % 100 === 0) for (const row of [0, 1]) yield* run(encodeTick(ticks, 0), row)
     if (i % 100 === 0) ticks++
   }
-  for (const chunk of machine.snapshot()) digest.update(chunk)
-  return digest.digest('hex').slice(0, 32)
+  yield* machine.snapshot()
 }
 
 test.run()

@@ -1,4 +1,4 @@
-import { createHash, createHmac } from 'node:crypto'
+import { createHmac } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_URL_BYTES } from '../../../src/consensus/codec/limits.ts'
@@ -335,25 +335,20 @@ const REASONS: readonly Refusal[] = [
   ...(['foreign', 'unknown', 'amnesiac', 'copy'] as const),
 ]
 
-/** By the format version. */
-const KNOWN_HANDSHAKES: Readonly<Record<number, string>> = { 12: 'ee2d8032f17f42673a59c3a89da9da07' }
-
 test('the texts are the same in all binaries with this format version', () => {
-  const digest = createHash('sha256')
   const nonces = { challenge: '12'.repeat(32), hello: '34'.repeat(32) }
-  digest.update(challengeText(nonces.challenge))
+  const texts = [challengeText(nonces.challenge)]
   for (const key of [null, secret]) {
     for (const claim of CLAIMS) {
       const [hello, welcome] = [helloText(claim, 2, nonces, key), welcomeText(claim, 2, nonces, key)]
       // They are read as well: a binary that cannot read what it writes cannot connect to any peer.
       assert.is((readHello(bytes(hello)) as Hello).id, claim.id)
       assert.is((readResponse(bytes(welcome)) as Welcome).id, claim.id)
-      digest.update(hello).update(welcome)
+      texts.push(hello, welcome)
     }
-    for (const reason of REASONS) digest.update(refusalText(reason, CLUSTER_ID, nonces, key))
+    for (const reason of REASONS) texts.push(refusalText(reason, CLUSTER_ID, nonces, key))
   }
-  const found = digest.digest('hex').slice(0, 32)
-  assertSameInFormat(() => found, KNOWN_HANDSHAKES, 'The texts of a handshake have other bytes than before')
+  assertSameInFormat('handshake', () => [['handshake', () => texts]])
 })
 
 test('a platform without the server is named as such', async () => {
