@@ -178,7 +178,7 @@ each('a request about a truncated instance gets Truncated, never a vote', (maker
   const journal = replica.journal.length
   for (const request of requests) {
     replica.receive(0, request)
-    assert.equal(sentBy(cluster, 1, truncated), [{ type: truncated, ...GONE, executed: [1, 0, 0] }])
+    assert.equal(sentBy(cluster, 1, truncated), [{ type: truncated, ...GONE }])
     assert.is(cluster.messages.length, 1)
     cluster.messages = []
   }
@@ -194,7 +194,7 @@ each('Commits and responses about truncated instances are ignored', (maker) => {
     { type: MessageType.acceptOk, ...GONE, ballot: 1 },
     { type: validateOk, ...GONE, ballot: 1, conflicts: [] },
     { type: MessageType.nack, ...GONE, ballot: 9 },
-    { type: truncated, ...GONE, executed: [1, 0, 0] },
+    { type: truncated, ...GONE },
   ]
   const replica = cluster.replica(0)
   for (const reply of replies) replica.receive(1, reply)
@@ -362,7 +362,7 @@ each('a peer that has truncated an open instance is a source for a checkpoint', 
   const replica = cluster.replica(2)
   replica.receive(1, { type: tryRecover, ...GONE })
   assert.equal(replica.core.peersWithCheckpoint, [])
-  replica.receive(1, { type: truncated, ...GONE, executed: [1, 0, 0] })
+  replica.receive(1, { type: truncated, ...GONE })
   assert.equal(replica.core.peersWithCheckpoint, [1])
   replica.receive(0, { type: commit, ...GONE, ballot: 0, command: CommandKind.noop, deps: [0, 0, 0], batch: null })
   assert.equal(replica.core.peersWithCheckpoint, [])
