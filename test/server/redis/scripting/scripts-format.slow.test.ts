@@ -7,6 +7,7 @@ import type { ClusterVersion } from '../../../../src/core/protocol/cluster-versi
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { TABLE } from '../../../../src/server/redis/commands/index.ts'
 import { meter } from '../../../../src/store/base/meter.ts'
+import type { SlotRange } from '../../../../src/store/encoding/hash-slots.ts'
 import { scriptCommand, wideScript } from '../../../../src/store/encoding/script-command.ts'
 import { luaWasm } from '../../../../src/store/scripting/lua/generated/lua-wasm.ts'
 import { PRELUDE } from '../../../../src/store/scripting/lua/prelude.ts'
@@ -36,9 +37,9 @@ end`
 
 test('is the same in all binaries with this format version', () =>
   assertSameInFormat('scripts', (version) => {
-    const entry = (name: string, draw: (random: Random) => Iterable<Script>): Entry => [
+    const entry = (name: string, draw: (random: Random) => Iterable<Script>, slots: SlotRange | null = null): Entry => [
       name,
-      () => samplesOf(draw(new Random(1)), version),
+      () => samplesOf(draw(new Random(1)), version, slots),
     ]
     const commands = TABLE.commands.flatMap(({ name, subcommands }) => [
       [name],
@@ -48,6 +49,7 @@ test('is the same in all binaries with this format version', () =>
       ['Lua', () => [luaWasm, PRELUDE]],
       entry('random programs', randomPrograms),
       entry('random commands', (random) => Array.from({ length: 3000 }, () => [CALL, randomCommand(random)])),
+      entry('in a shard', callsInShard, { first: 300, last: 8191 }),
       entry('many elements', () => [[FILL, ['17000', '1'], NO_LIMITS]]),
       entry('long elements', () => [[FILL, ['2000', '400'], NO_LIMITS]]),
       ...commands.map((words) => entry(words.join('|'), (random) => callsOf(words, random))),
@@ -59,13 +61,19 @@ function* randomPrograms(random: Random): Iterable<Script> {
   for (let i = 0; i < 200; i++) yield [programs.next(), []]
 }
 
+function* callsInShard(random: Random): Iterable<Script> {
+  const lines = ['publish b m', 'spublish a m', 'spublish b m', 'subscribe b', 'sort b by {b}*', 'sort b get w*']
+  for (const line of lines) yield [CALL, line.split(' ')]
+  for (let i = 0; i < 1000; i++) yield [CALL, randomCommand(random)]
+}
+
 /** Most of these calls fail. Their errors are part of the format, because a script can store them. */
 function* callsOf(words: readonly string[], random: Random): Iterable<Script> {
   yield [CALL, ['mset', 'a', 'text', '0', '0', '1', '1', 'x', '1.5']]
   for (let i = 0; i < 40; i++) yield [CALL, [...words, ...Array.from({ length: i % 6 }, () => random.pick(ARGUMENTS))]]
 }
 
-function* samplesOf(scripts: Iterable<Script>, clusterVersion: ClusterVersion): Samples {
+function* samplesOf(scripts: Iterable<Script>, clusterVersion: ClusterVersion, slots: SlotRange | null): Samples {
   const store: StateMachine & KeyValueStore = new KeyValueStore({}, () => 0.5)
   store.versioning?.useVersion(clusterVersion)
   const result = new ResultBuffer()
@@ -80,6 +88,7 @@ function* samplesOf(scripts: Iterable<Script>, clusterVersion: ClusterVersion): 
         seed: 1,
         version: nowMs % 2 === 0 ? 2 : 3,
         isReadOnly: false,
+        slots,
       }),
     )
     store.stamp(command, 0, command.length, () => nowMs++)
