@@ -29,6 +29,8 @@ const OTHER_CALL_WORK = 3000
 
 /** The cost of computing a hash slot, in ns per byte of the key. */
 const SLOT_BYTE_WORK = 6
+/** The cost of finding the keys of a call and their hash tags, in ns per argument. */
+const SLOT_ARGUMENT_WORK = 300
 
 /** The memory of a published message, without its bytes. */
 const MESSAGE_BYTES = 600
@@ -78,6 +80,7 @@ function call(run: Run, args: readonly Uint8Array[], version: RespVersion): Uint
 /** Aborts a script that reaches beyond its hash slots. It cannot catch that, so it never applies in part. */
 function confine(command: RedisCommand, args: readonly Uint8Array[], slots: SlotRange): void {
   if (!takes(command, args.length)) return
+  meter.spend(SLOT_ARGUMENT_WORK * args.length)
   try {
     const slot = slotOfCall(command, args, (key) => meter.spend(SLOT_BYTE_WORK * key.length))
     if (slot !== null && !hasSlot(slots, slot))

@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert'
 import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { ShardMap } from '../../../src/server/shards.ts'
+import { meter } from '../../../src/store/base/meter.ts'
 import { suite } from '../../support/suite.ts'
 import { throws } from '../../support/throws.ts'
 import { LocalClient } from '../redis/local-client.ts'
@@ -92,6 +93,15 @@ test('a script without keys may use those of its shard', () => {
   const client = shard()
   assert.match(evaluate(client, "redis.call('incr', 'b') redis.call('incr', 'a')"), /rolled back/)
   assert.is(evaluate(client, "return redis.call('incr', 'b') + redis.call('incr', 'c')"), ':2')
+})
+
+test('a script is charged for the search for keys among its arguments', () => {
+  const workOf = (client: LocalClient) => {
+    meter.work = 0
+    evaluate(client, `redis.pcall('xread'${", 'option'".repeat(200)})`, 'b')
+    return meter.work
+  }
+  assert.ok(workOf(shard()) - workOf(new LocalClient()) >= 200 * 100)
 })
 
 test('a single entry refuses nothing, and without a map there is no cluster', () => {
