@@ -34,9 +34,11 @@ export class Source {
   /** Connects to the server of the URL, and to the rest of its cluster. Rejects if the source is not complete. */
   async connect(url: URL, login: Login): Promise<void> {
     const first = await this.#open(url, login)
-    if (!first.info.isClusterNode) this.#shards.set('', first)
+    const slots = first.info.isClusterNode ? await slotsOf(first.server) : null
+    // Any replica of the only shard has all keys, whereas the address in its map may lead elsewhere from here.
+    if (slots === null || (first.info.isEpaxos && slots.length === 1)) this.#shards.set('', first)
     else {
-      this.#slots = await slotsOf(first.server)
+      this.#slots = slots
       for (const { id, host, port } of this.#slots) {
         if (!this.#shards.has(id)) this.#shards.set(id, await this.#open(withAddress(url, host, port), login))
       }

@@ -101,6 +101,25 @@ test('commands without keys work on every shard, and READONLY leaves reads linea
   }
 })
 
+test('an import merges shards, and reads a cluster with a single entry at the given address', async () => {
+  const [merged] = await openShards(['0-16383'])
+  // As behind a tunnel, the address in the map is unreachable.
+  const tunnel = await serveRedis(merged.replica, { host: '127.0.0.1', port: 0, shards: ['0-16383=127.0.0.1:1'] })
+  const copy = async (from: number, to: number) => {
+    const { stdout, stderr } = await runCli(['import', urlOf(from), '--to', urlOf(to)])
+    return stdout + stderr
+  }
+  try {
+    await say(low, 'rpush b 1')
+    await say(high, 'select 3', 'hset a f 1')
+    assert.match(await copy(low.redisPort, tunnel.port), /^2 keys +copied\n/)
+    assert.match(await copy(tunnel.port, high.redisPort), /^1 keys +equal\n/)
+  } finally {
+    await merged.close()
+    await tunnel.close()
+  }
+})
+
 withRedis('hash slots, key positions and the shapes of the replies equal those of Redis', async () => {
   const [redis] = (await startRedisCluster(['0 16383'])) as [RealRedis]
   const client = new LocalClient(undefined, ShardMap.parse('shop', ['0-16383=one:1']))
