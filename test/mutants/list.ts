@@ -25,6 +25,7 @@ import { OUTAGES } from './replica/outages.ts'
 import { PROPOSALS } from './replica/proposals.ts'
 import { REGIONS } from './replica/regions.ts'
 import { RESOURCE_USE } from './replica/resources.ts'
+import { SHARDS } from './replica/shards.ts'
 import { STATE_TRANSFER } from './replica/state-transfer.ts'
 import { STREAM_RULES } from './replica/streams.ts'
 import { TIME } from './replica/time.ts'
@@ -61,4 +62,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...APPLICATIONS,
   ...REGIONS,
   ...STREAM_RULES,
+  ...SHARDS,
 ]
