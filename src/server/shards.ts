@@ -82,7 +82,7 @@ export class ShardMap {
   }
 }
 
-/** The keys of a request. Listings and watches cover the keys of one shard, so they name none, except for locks. */
+/** The keys of a request. Listings and watches cover one shard, so they name none, except the watch of a lock. */
 function* keysIn(group: Uint8Array, calls: JsonCalls): Iterable<Uint8Array> {
   if (isWatch(group)) return yield* [decodeWatch(group).prefix].filter((prefix) => isReserved(prefix))
   reader.open(group, 0)
