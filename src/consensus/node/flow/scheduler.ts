@@ -34,6 +34,8 @@ export class Scheduler {
   #isScheduled = false
   #isResting = false
   #accepted: number | undefined
+  /** Until this time, in ms, no slice runs in an iteration that has accepted a connection. */
+  #acceptUntilMs = 0
   /** When the last slice began, in ms. */
   #sliceMs = 0
   /** The start of the current window, and the idle time until then; null unless the replica is behind. */
@@ -101,9 +103,11 @@ export class Scheduler {
     const [nowMs, accepted] = [clock.now(), this.#accepted]
     this.#accepted = clock.accepted?.()
     if (this.isScarce && nowMs < this.#sliceMs + SCARCE_MS) return clock.after(SLICE_MS, this.#runSlice)
-    this.#sliceMs = nowMs
     // A port accepts one connection per iteration, so iterations must be short while connections wait.
-    const endMs = this.#accepted === accepted ? nowMs + SLICE_MS : 0
+    const isAccepting = this.#accepted !== accepted
+    if (isAccepting && nowMs < this.#acceptUntilMs) return clock.soon(this.#runSlice)
+    const endMs = isAccepting ? 0 : nowMs + SLICE_MS
+    this.#sliceMs = nowMs
     this.isOpen = true
     const first = this.#isResting ? [] : [...this.#first]
     if (first.length > 0) this.#rest(EFFECT_ITERATIONS)
@@ -111,7 +115,11 @@ export class Scheduler {
     for (const task of this.#waiting) {
       this.#waiting.delete(task)
       task()
-      if (clock.now() >= endMs) break
+      const doneMs = clock.now()
+      if (doneMs < endMs) continue
+      // A task cannot be interrupted, so waiting connections get the time by which it has overrun a whole slice.
+      this.#acceptUntilMs = doneMs + Math.min(doneMs - nowMs - SLICE_MS, SCARCE_MS)
+      break
     }
     this.#isScheduled = false
     this.#spentMs = 0

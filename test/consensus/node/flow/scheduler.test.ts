@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
+import { Scheduler } from '../../../../src/consensus/node/flow/scheduler.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 
 const test = suite('the scheduler')
@@ -87,5 +88,32 @@ test('waiting replies that take long to build leave two thirds of the time to ot
   await time.run(10_000)
   assert.equal(startsMs, [0, 600, 601, 602, 3602])
 })
+
+for (const [name, taskMs, connections, expected] of [
+  ['after a long task, waiting connections are accepted for as long as it overran', 100, 1000, [1, 91, 181]],
+  ['tasks give way to connections for at most a second', 5000, 9000, [1, 1001, 2001]],
+  ['tasks go on as soon as no connection waits', 100, 20, [1, 21, 22]],
+  ['short tasks get a turn in each iteration that accepts a connection', 5, 1000, [1, 2, 3]],
+] as const) {
+  test(name, () => {
+    let [nowMs, iteration] = [0, 0]
+    const due: (() => void)[] = []
+    const scheduler = new Scheduler({
+      now: () => nowMs,
+      accepted: () => Math.min(iteration, connections),
+      soon: (action) => void due.push(action),
+      after: () => assert.unreachable(),
+    })
+    const iterations: number[] = []
+    for (const _ of expected) {
+      scheduler.add(() => {
+        iterations.push(iteration)
+        nowMs += taskMs
+      })
+    }
+    for (iteration++; due.length > 0; iteration++, nowMs++) for (const action of due.splice(0)) action()
+    assert.equal(iterations, expected)
+  })
+}
 
 test.run()
