@@ -89,7 +89,7 @@ export class HttpConnection {
       this.account.close()
     })
     // Node resumes the socket after each request that it has parsed.
-    socket.on('resume', () => this.#waiting.length >= MAX_WAITING && socket.pause())
+    socket.on('resume', () => this.#mustPause && socket.pause())
   }
 
   /** Whether further requests are ignored. */
@@ -104,6 +104,11 @@ export class HttpConnection {
   /** Whether the socket is paused, or was a moment ago, so that a request may be late without its client's fault. */
   get isBehind(): boolean {
     return this.#waiting.length >= MAX_WAITING / 2 || this.#running?.hasWaited === true
+  }
+
+  /** Input behind a failure is discarded, but a crowd can send enough of it to saturate the event loop. */
+  get #mustPause(): boolean {
+    return this.#waiting.length >= MAX_WAITING || (this.#failure !== null && !this.#ended)
   }
 
   /** Whether the running request waits for its body or for its response to be read, or is an endless stream. */
@@ -149,8 +154,8 @@ export class HttpConnection {
       }
       this.#waiting.pop()
     }
-    this.#resume()
     if (this.#running === null) this.#end(failure)
+    else this.#socket.pause()
   }
 
   /** Discards all input after an outage, and closes the connection. A running request still gets a response. */
@@ -194,7 +199,7 @@ export class HttpConnection {
   }
 
   #resume(): void {
-    if (this.#waiting.length < MAX_WAITING && this.#socket.isPaused()) this.#socket.resume()
+    if (!this.#mustPause && this.#socket.isPaused()) this.#socket.resume()
   }
 
   #end({ status, code, message }: BadRequest): void {

@@ -1,9 +1,12 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { type AddressInfo, connect } from 'node:net'
+import { text } from 'node:stream/consumers'
+import { setImmediate as turn } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { ErrorCode } from '../../../src/core/base/errors.ts'
 import { HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
+import { bad } from '../../../src/server/http/request.ts'
 import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 import { suite } from '../../support/suite.ts'
 import { until } from '../../support/until.ts'
@@ -11,6 +14,7 @@ import { until } from '../../support/until.ts'
 const test = suite('pipelined HTTP requests')
 
 const REQUESTS = 20
+const GET = 'GET / HTTP/1.1\r\nHost: localhost\r\n\r\n'
 
 test('a pipeline that is refused at once does not run in one iteration of the event loop', async () => {
   let [served, servedInFirstIteration] = [0, 0]
@@ -27,7 +31,7 @@ test('a pipeline that is refused at once does not run in one iteration of the ev
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const socket = connect((server.address() as AddressInfo).port, '127.0.0.1').resume()
   try {
-    socket.write('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n'.repeat(REQUESTS))
+    socket.write(GET.repeat(REQUESTS))
     await until(() => served === REQUESTS && servedInFirstIteration > 0, 'all responses')
     assert.is(servedInFirstIteration, 1)
   } finally {
@@ -35,5 +39,37 @@ test('a pipeline that is refused at once does not run in one iteration of the ev
     await once(server.close(), 'close')
   }
 })
+
+for (const [kind, start, statuses] of [
+  ['refused', GET, [...Array(9).fill('204'), '503']],
+  ['malformed', `${GET}?`, ['204', '400']],
+] as const) {
+  test(`the input behind a ${kind} request is not read while earlier ones wait for their responses`, async () => {
+    const { budget } = new FakeRequests(0)
+    const others = budget.holdReply(budget.limitBytes)
+    const replies: HttpReply[] = []
+    let connection: HttpConnection | undefined
+    const server = createServer((request, response) => {
+      connection ??= new HttpConnection(request.socket, budget, (reply) => replies.push(reply) > 1 && reply.noContent())
+      connection.take(new HttpReply(request, response, connection, false))
+    }).on('clientError', () => connection?.fail(bad('malformed')))
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    const socket = connect((server.address() as AddressInfo).port, '127.0.0.1')
+    try {
+      socket.write(start + GET.repeat(15_000))
+      await until(() => connection?.ended === true, 'the failure')
+      for (let i = 0; i < 20; i++) await turn()
+      const [first] = replies as [HttpReply]
+      const { bytesRead } = first.request.socket
+      first.noContent()
+      assert.equal((await text(socket)).match(/(?<=HTTP\/1.1 )\d+/g), statuses)
+      assert.ok(bytesRead <= 128 << 10, `${bytesRead} bytes were read`)
+    } finally {
+      others.close()
+      socket.destroy()
+      await once(server.close(), 'close')
+    }
+  })
+}
 
 test.run()
