@@ -3,10 +3,10 @@
  * the behavior of the key-value store's commands, including scripts. A binary supports clusters from
  * {@link OLDEST_MEMBER_FORMAT} up to this version (`docs/internals/formats.md`).
  */
-export const FORMAT_VERSION = 12
+export const FORMAT_VERSION = 13
 
 /** The oldest format version in which this binary can be a member. */
-export const OLDEST_MEMBER_FORMAT = 12
+export const OLDEST_MEMBER_FORMAT = 13
 
 /** The release that introduced each format. These formats are frozen: their bytes, and what their commands do. */
 export const RELEASES: Readonly<Record<number, string>> = {}

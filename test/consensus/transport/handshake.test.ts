@@ -277,8 +277,8 @@ test('an invalid identity, peer list or address is a configuration error', () =>
  */
 const CLAIMS: readonly Claim[] = [
   {
-    clusterVersion: { format: 12, machine: 2 },
-    known: { format: 12, machine: 3 },
+    clusterVersion: { format: 13, machine: 2 },
+    known: { format: 13, machine: 3 },
     autoUpgrade: false,
     cluster: 'Zürich',
     id: 4,
