@@ -381,10 +381,15 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
   }
 }
 
-function refuseOld(path: string, format: number): void {
+/** Throws an `EpaxosError` with code `foreign_directory` if this binary can no longer be a member in that format. */
+export function refuseOld(path: string, format: number): void {
   if (format >= OLDEST_MEMBER_FORMAT) return
   if (!isReadable(format)) throw foreign(path, `has ${unreadableFormatText(format)}`)
-  const todo = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, then epaxos upgrade (docs/upgrade.md)`
+  // Only a released format has a rolling upgrade.
+  const todo =
+    format in RELEASES
+      ? `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} first, then epaxos upgrade (docs/upgrade.md)`
+      : 'migrate through a final backup, taken with the version that wrote it (docs/upgrade.md)'
   throw foreign(path, `has format ${format}, but the oldest supported is ${OLDEST_MEMBER_FORMAT}: ${todo}`)
 }
 

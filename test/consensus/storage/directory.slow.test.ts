@@ -93,12 +93,17 @@ directories('a directory of an older format is refused, and left unchanged', () 
   withDirectory(async (directory) => {
     const path = await made(directory)
     const file = join(path, 'identity.json')
-    const older = (await readFile(file, 'utf8')).replace(/("formatVersion": )\d+/, `$1${owner.formatVersion - 1}`)
-    await writeFile(file, older)
-    const { code, message } = await refusal(path)
-    assert.is(code, 'foreign_directory')
-    assert.match(message, /has format \d+, but this binary reads \d+ or later/)
-    assert.is(await readFile(file, 'utf8'), older)
+    for (const [format, remedy] of [
+      [11, /has format 11, but this binary reads 12 or later/],
+      [12, /has format 12, but the oldest supported is \d+: migrate through a final backup/],
+    ] as const) {
+      const older = (await readFile(file, 'utf8')).replace(/("formatVersion": )\d+/, `$1${format}`)
+      await writeFile(file, older)
+      const { code, message } = await refusal(path)
+      assert.is(code, 'foreign_directory')
+      assert.match(message, remedy)
+      assert.is(await readFile(file, 'utf8'), older)
+    }
   }),
 )
 
