@@ -1,8 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { writeU32 } from '../../../src/core/base/bytes.ts'
 import { encodeMessage } from '../../../src/core/codec/core.ts'
+import { crc32 } from '../../../src/core/codec/frame.ts'
 import { encodePiece, PacketCodec, PacketKind } from '../../../src/core/codec/packet.ts'
 import { type Effect, RawNode, type RawNodeOptions, ReferenceEngine } from '../../../src/core/index.ts'
+import { FORMAT_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
 import { freshSeed } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
@@ -262,6 +265,25 @@ test('a start refuses records that are missing, reordered, corrupt or foreign', 
     throws(() => nodeOf(1, { records }), 'corrupt')
   throws(() => nodeOf(1, { records: [first], cluster: 'x' }), 'foreign_directory')
   throws(() => nodeOf(3, { records: bytesOf(drain(nodeOf(3, { id: 1 })), 'persist') }), 'foreign_directory')
+})
+
+test('a message or a record of an older or a newer format is refused', () => {
+  const node = nodeOf(3)
+  const records = bytesOf(drain(node), 'persist')
+  const [heartbeat] = bytesOf(drain(nodeOf(3, { id: 1 })), 'send') as [Uint8Array]
+  const inFormat = (format: number, packet: Uint8Array) => {
+    const bytes = packet.slice()
+    writeU32(bytes, 4, format)
+    writeU32(bytes, 0, crc32(bytes.subarray(4)))
+    return bytes
+  }
+  for (const format of [FORMAT_VERSION - 1, FORMAT_VERSION + 1]) {
+    throws(() => node.receive(inFormat(format, heartbeat)), 'wrong_format')
+    throws(() => nodeOf(3, { records: records.map((record) => inFormat(format, record)) }), 'wrong_format')
+  }
+  assert.equal([drain(node), node.status.hasQuorum], [[], false])
+  node.receive(inFormat(FORMAT_VERSION, heartbeat))
+  assert.ok(node.status.hasQuorum)
 })
 
 test('an idle node needs few calls, and stays up', () => {
