@@ -1,6 +1,6 @@
 /**
- * Each format has a backup in this directory, which a single-member cluster wrote, with the contents that these tests
- * list. Never regenerate the file of a frozen format: if a test fails, the restore needs a conversion.
+ * Each format has a backup in this directory, from write-backup.ts. That of format 12 was written by the build
+ * `BEFORE_RELEASES` (commits.ts). Never regenerate a file: if a test fails, the restore needs a conversion.
  */
 import { createHash } from 'node:crypto'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -23,8 +23,6 @@ import {
 import { Client as RedisClient } from '../server/redis/compatibility/conversation.ts'
 import { freePorts } from '../support/ports.ts'
 import { rejects } from '../support/throws.ts'
-
-const OPENED_SESSION = Buffer.from('00000000110000000100000000000000c3c104a6cc23e56b', 'hex')
 
 for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number)])) {
   const test = suite(`a restored backup of format ${format}`)
@@ -143,9 +141,10 @@ for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number
       const result = await replica.propose(incrementCommand('n', 1), { session, first, acknowledged: 0 })
       return Buffer.from(readResult(result).value).toString()
     }
+    const opened = Buffer.from((await replica.get('session')) as string, 'hex')
     assert.is(await increment('chosen', 1), '1')
-    assert.is(await increment(OPENED_SESSION, 1), '2')
-    assert.is(await increment(OPENED_SESSION, 2), '3')
+    assert.is(await increment(opened, 1), '2')
+    assert.is(await increment(opened, 2), '3')
   })
 
   test.run()

@@ -23,6 +23,7 @@ import { programLine } from '../support/program.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { assertWithin, timeoutFor } from '../support/time-limits.ts'
 import { some, volume } from '../support/volumes.ts'
+import { programOf } from './builds.ts'
 import { NEXT, NEXT_FORMAT } from './next.ts'
 import { SteadyCalls } from './steady-calls.ts'
 
@@ -30,12 +31,6 @@ const test = suite('an upgrade of a running cluster')
 
 const folder = copyWith(NEXT)
 test.after(() => rmSync(folder, { recursive: true, force: true }))
-
-/** Bundles a copy of the project once, with the copy's own scripts, for all of its starts. */
-async function programOf(copy: string): Promise<readonly string[]> {
-  const { moduleOf } = await import(join(copy, 'scripts/typescript-modules.mjs'))
-  return [process.execPath, '--enable-source-maps', await moduleOf(join(copy, 'src/cli/main.ts'))]
-}
 
 /** The release with the next format. */
 const LATER = await programOf(folder)
