@@ -33,6 +33,7 @@ const hash = createHash('sha256').update(readFileSync(join(folder, tarball)))
 writeFileSync(join(folder, 'SHA256SUMS'), `${hash.digest('hex')}  ${tarball}\n`)
 writeFileSync(join(folder, 'sbom.json'), sbom())
 writeFileSync(join(folder, 'notes.md'), notes)
+process.env.EPAXOS_TARBALL = join(folder, tarball)
 run('npm', 'test', '--', 'cli/pack')
 const isAudited = spawnSync('npm', ['audit', '--omit', 'dev'], { cwd: root, stdio: 'inherit' }).status === 0
 
@@ -42,7 +43,7 @@ ${isAudited ? '' : '\n  npm audit --omit dev      # it found something, or did n
   git tag v${version} && git push origin v${version}
   npm publish build/release/${tarball}
 
-Put the four files beside the tag, with notes.md as its text.`)
+Put the four files beside the tag, with notes.md as its text. Record the commit in test/upgrade/commits.ts.`)
 
 /** Returns the section of docs/changes.md for a version, with links relative to the repository root. */
 function notesOf(wanted) {

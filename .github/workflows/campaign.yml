@@ -28,6 +28,9 @@ jobs:
           - { node: 26, script: 'test:all' }
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The part `upgrades` builds earlier commits.
+          fetch-depth: 0
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/install campaign

@@ -126,6 +126,11 @@ export const PARTS: readonly Part[] = [
     summary: 'the recipes of docs/failover.md, with real clients and workers under eight events, beside Redis',
     steps: [{ program: 'test/failover/main.ts', args: [] }],
   },
+  {
+    name: 'upgrades',
+    summary: 'the procedures of docs/upgrade.md between builds of real commits, and the tarball in an empty project',
+    steps: [tests(['--tiers', 'campaign', 'test/upgrade/builds', 'test/cli/pack', '--jobs', '1'])],
+  },
   onEngine('docker', 'TEST_DOCKER_HOST', 'the image and the Compose file, on Docker'),
   onEngine('kubernetes', 'TEST_KUBECONFIG', 'the Helm chart and the operations of docs/kubernetes.md'),
   onEngine('systemd', 'TEST_SYSTEMD_PID', 'the unit, on systemd'),

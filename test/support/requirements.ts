@@ -43,6 +43,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   'uWebSockets.js': () => loads('uWebSockets.js'),
   'Node 22': () => NODE_VERSION >= 22 || installedNode(22) !== null,
   'Node 24': () => NODE_VERSION >= 24 || installedNode(24) !== null,
+  'Node 20 and 24': () => installedNode(20) !== null && installedNode(24) !== null,
   'node:sqlite of Node 24': () => NODE_VERSION >= 24,
   'three versions of Node': () => NODES.length >= 3,
   ...Object.fromEntries(PACKAGE_DIRECTORIES.map((path) => [`packages of ${path}`, () => hasPackages(path)])),

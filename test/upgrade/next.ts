@@ -99,11 +99,12 @@ function areSame(`,
     from: 'reader.u32() === IDENTIFIER,',
     to: `reader.u32() === IDENTIFIER + (members.clusterVersion.format >= ${NEXT_FORMAT} ? 1 : 0),`,
   },
-  // Replies in scripts.
+  // Replies in scripts: only those with this word, so that real applications keep working.
   {
     file: 'store/scripting/script.ts',
     from: '      result.bytes(reply)\n',
-    to: '      result.bytes(present.isNext ? reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : reply)\n',
+    to: `      const differs = present.isNext && Buffer.from(reply).includes('banana')
+      result.bytes(differs ? reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : reply)\n`,
   },
   {
     file: 'store/scripting/script.ts',

@@ -1,0 +1,60 @@
+/** Follows the README with the installed package. `EPAXOS_TARBALL` names it; by default the working tree is packed. */
+import { readFileSync, writeFileSync } from 'node:fs'
+import { delimiter, dirname, join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { blocksOf } from '../docs/page.ts'
+import { Cli, withFolder } from '../support/cli.ts'
+import { outputOf } from '../support/installed.ts'
+import { installedNode } from '../support/nodes.ts'
+import { reservePortRange } from '../support/ports.ts'
+import { requiring } from '../support/requirements.ts'
+
+const test = suite('the tarball in an empty project')
+
+const ROOT = join(import.meta.dirname, '../..')
+
+const blocks = blocksOf(readFileSync(join(ROOT, 'README.md'), 'utf8'))
+const blockWith = (word: string) => blocks.find(({ text }) => text.includes(word))?.text as string
+
+async function pack(folder: string): Promise<string> {
+  return join(folder, await outputOf(ROOT, ['npm', 'pack', '--silent', '--pack-destination', folder]))
+}
+
+for (const version of [20, 24]) {
+  const withPrograms = requiring(test, 'curl', 'Node 20 and 24')
+  withPrograms(`on Node ${version}, npx epaxos cluster serves the curl commands, and seats.mjs prints true`, () =>
+    withFolder(async (cwd) => {
+      const PATH = `${dirname(installedNode(version) as string)}${delimiter}${process.env.PATH}`
+      const shell = (line: string) =>
+        new Cli([line], { cwd, env: { PATH, no_proxy: '127.0.0.1' }, group: true }, ['sh', '-ec'])
+      const run = async (line: string) => {
+        const { code, stdout, stderr } = await shell(line).exited()
+        assert.is(code, 0, `${line}\n${stderr}`)
+        return stdout
+      }
+      assert.match(await run('node --version'), `v${version}.`)
+      writeFileSync(join(cwd, 'package.json'), '{}')
+      const tarball = process.env.EPAXOS_TARBALL ?? (await pack(cwd))
+      await run(`npm install --prefer-offline --ignore-scripts --no-audit --no-fund '${tarball}'`)
+
+      const port = await reservePortRange(10)
+      const ports = `--client-port ${port} --peer-port ${port + 3} --redis-port ${port + 6}`
+      const cluster = shell(`npx --no-install epaxos cluster ${ports}`)
+      try {
+        const [, pid = ''] = await cluster.says(/^replica 2 {2}pid (\d+) .*^ready: /ms)
+        const commands = blockWith('curl').replaceAll(/:(700\d)/g, (_, shown) => `:${port + Number(shown) - 7001}`)
+        assert.is(await run(commands.replace('PID2', pid)), 'hello')
+        assert.is(await run(`curl http://127.0.0.1:${port}/kv/greeting`), 'bye')
+      } finally {
+        if (!cluster.ended) cluster.signalGroup('SIGINT')
+        await cluster.exited()
+      }
+
+      writeFileSync(join(cwd, 'seats.mjs'), blockWith('jsonMachine').replace('7201', `${port + 9}`))
+      assert.is(await run('node seats.mjs'), 'true\n')
+    }),
+  )
+}
+
+test.run()
