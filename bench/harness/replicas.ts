@@ -39,6 +39,8 @@ interface Options {
   readonly program?: string
   /** Whether the replicas open Redis ports. */
   readonly redis?: boolean
+  /** The first of the consecutive free ports to use: those for clients, then for peers, then for Redis. */
+  readonly firstPort?: number
   /** Additional environment variables for one replica. */
   readonly environment?: (id: number, folder: string) => NodeJS.ProcessEnv
 }
@@ -51,10 +53,10 @@ const noMore = () => ({})
  */
 export async function startReplicas(
   common: Partial<ClusterPlan['common']> = {},
-  { replicas = 3, program = PROGRAM, redis = false, environment = noMore }: Options = {},
+  { replicas = 3, program = PROGRAM, redis = false, firstPort, environment = noMore }: Options = {},
 ): Promise<Replicas> {
   const folder = mkdtempSync(join(tmpdir(), 'epaxos-bench-'))
-  const clientPort = await freePortRange(3 * replicas)
+  const clientPort = firstPort ?? (await freePortRange(3 * replicas))
   const peerPort = clientPort + replicas
   const redisPort = redis ? peerPort + replicas : 0
   const members = membersOf({

@@ -93,6 +93,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
 const REQUIREMENTS: Readonly<Record<string, readonly string[]>> = {
   loopback: ['go', 'etcd'],
   jobs: ['packages of test/server/redis/applications'],
+  shards: ['packages of test/server/redis/applications'],
   zones: ['go', 'etcd'],
   expiry: ['faketime'],
   memory: ['Redis 8'],
