@@ -131,6 +131,11 @@ export const PARTS: readonly Part[] = [
     summary: 'the procedures of docs/upgrade.md between builds of real commits, and the tarball in an empty project',
     steps: [tests(['--tiers', 'campaign', 'test/upgrade/builds', 'test/cli/pack', '--jobs', '1'])],
   },
+  {
+    name: 'shards',
+    summary: 'the recipes of docs/shards.md, with real cluster clients on two shards under five events',
+    steps: [{ program: 'test/failover/main.ts', args: ['--shards'] }],
+  },
   onEngine('docker', 'TEST_DOCKER_HOST', 'the image and the Compose file, on Docker'),
   onEngine('kubernetes', 'TEST_KUBECONFIG', 'the Helm chart and the operations of docs/kubernetes.md'),
   onEngine('systemd', 'TEST_SYSTEMD_PID', 'the unit, on systemd'),

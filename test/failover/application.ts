@@ -10,6 +10,7 @@ import type { Recipe } from './recipes.ts'
 /** The processes of one recipe: a writer and, for a queue, its workers. None is ever restarted. */
 export class Application {
   readonly recipe: Recipe
+  readonly cluster: Cluster
   readonly key: string
   readonly #writer: Cli
   readonly #workers: readonly Cli[]
@@ -20,15 +21,16 @@ export class Application {
   #version = ''
   #stopped = false
 
-  /** Starts the program in `folder`, and writes its output to a file in `logs`. `ca` is that of the cluster. */
-  constructor(recipe: Recipe, folder: string, logs: string, ca: string) {
+  /** Starts the program in `folder`, and writes its output to a file in `logs`. Its key belongs to `cluster`. */
+  constructor(recipe: Recipe, folder: string, logs: string, cluster: Cluster, role = 'writer') {
     const { via, client, source } = recipe
     this.recipe = recipe
-    this.key = `${via}-${client.name}`
+    this.cluster = cluster
+    this.key = `${via}-${client.name}${cluster.shard?.tag ?? ''}`
     const file = `${via}-${client.file}`
     writeFileSync(join(folder, file), source)
     const start = (ROLE: string) => {
-      const options = { cwd: folder, env: { PASSWORD, KEY: this.key, ROLE, CA: ca } }
+      const options = { cwd: folder, env: { PASSWORD, KEY: this.key, ROLE, CA: cluster.ca } }
       const cli = new Cli([file], options, client.interpreter)
       for (const output of [cli.process.stdout, cli.process.stderr]) {
         createInterface(output as Readable).on('line', (line) => {
@@ -38,7 +40,7 @@ export class Application {
       }
       return cli
     }
-    this.#writer = start('writer')
+    this.#writer = start(role)
     this.#workers = Array.from({ length: client.workers }, () => start('worker'))
   }
 
@@ -68,10 +70,10 @@ export class Application {
     await this.#writer.kill()
   }
 
-  async outcome(cluster: Cluster, fromMs: number, toMs: number): Promise<Omit<Outcome, 'system' | 'event'>> {
+  async outcome(fromMs: number, toMs: number): Promise<Omit<Outcome, 'system' | 'event'>> {
     const acknowledged = [...this.#added]
     // Jobs may complete in any order.
-    const applied = this.#isQueue ? [...this.#done].sort((a, b) => a - b) : await cluster.list(this.key)
+    const applied = this.#isQueue ? [...this.#done].sort((a, b) => a - b) : await this.cluster.list(this.key)
     return {
       via: this.recipe.via,
       client: this.recipe.client.name,

@@ -1,6 +1,6 @@
 /** The two systems under test, on the machines of network.ts. Both serve Sentinel queries on port 6400. */
 import { execFile, execFileSync } from 'node:child_process'
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import http from 'node:http'
 import https from 'node:https'
 import { join } from 'node:path'
@@ -21,15 +21,32 @@ interface Restart {
   readonly readyMs: number
 }
 
+/** What distinguishes a shard from a cluster that has all keys. */
+export interface Shard {
+  readonly name: string
+  readonly hosts: readonly string[]
+  /** The ports of its HAProxy. */
+  readonly redisPort: number
+  readonly httpPort: number
+  /** A hash tag whose slot it has. */
+  readonly tag: string
+  /** The additional flags of its replicas. */
+  readonly flags: readonly string[]
+}
+
 export abstract class Cluster {
   /** Every process that was started, with its machine. */
   readonly processes: { readonly host: string; readonly cli: Cli }[] = []
   readonly restarts: Restart[] = []
   /** The file of the CA certificate; empty if the servers have no TLS. */
   readonly ca: string
+  readonly shard: Shard | undefined
+  readonly hosts: readonly string[]
   protected readonly folder: string
 
-  constructor(folder: string, ca = '') {
+  constructor(folder: string, ca = '', shard?: Shard) {
+    this.shard = shard
+    this.hosts = shard?.hosts ?? HOSTS
     this.folder = folder
     this.ca = ca
   }
@@ -58,7 +75,7 @@ export abstract class Cluster {
     for (const cli of this.#at(host)) cli.process.kill(signal)
   }
 
-  protected async master(sentinel: string = HOSTS[1]): Promise<[string, number]> {
+  protected async master(sentinel = this.hosts[1] as string): Promise<[string, number]> {
     const [host = '', port] = await this.ask(sentinel, 6400, 'sentinel get-master-addr-by-name mymaster')
     return [host, Number(port)]
   }
@@ -82,27 +99,44 @@ export abstract class Cluster {
 
 /** Three replicas with default settings. */
 export class EpaxosCluster extends Cluster {
-  constructor(folder: string, hasTls: boolean) {
-    super(folder, hasTls ? join(folder, 'ca.crt') : '')
-    if (hasTls) execFileSync(process.execPath, [PROGRAM, 'certs', folder, ...HOSTS])
+  constructor(folder: string, hasTls: boolean, shard?: Shard) {
+    super(folder, hasTls ? join(folder, 'ca.crt') : '', shard)
+    if (hasTls) execFileSync(process.execPath, [PROGRAM, 'certs', folder, ...this.hosts])
   }
 
   start(host: string): void {
-    const peers = HOSTS.map((peer) => `${peer}:7100`)
+    const peers = this.hosts.map((peer) => `${peer}:7100`)
     const flags = `--id ${peers.indexOf(`${host}:7100`)} --peers ${peers} --client ${host}:7000 --redis ${host}:6400`
     const path = join(this.folder, host)
     const line = [process.execPath, PROGRAM, 'replica', ...flags.split(' '), '--data', path]
     if (this.ca !== '') line.push('--tls-ca', this.ca, '--tls-cert', `${path}.crt`, '--tls-key', `${path}.key`)
-    this.spawn(host, line, { EPAXOS_SECRET: PASSWORD })
+    this.spawn(host, [...line, ...(this.shard?.flags ?? [])], { EPAXOS_SECRET: PASSWORD })
   }
 
-  /** Starts HAProxy with deploy/haproxy.cfg. For TLS, it adds the settings that the comments of that file give. */
+  /**
+   * Starts HAProxy with deploy/haproxy.cfg. For TLS, it adds the settings that the comments of that file give. For a
+   * shard, it changes only the addresses.
+   */
   startProxy(): void {
     const plain = readFileSync(join(ROOT, 'deploy/haproxy.cfg'), 'utf8')
+      .replace(/10\.0\.0\.(\d)/g, (_, number) => this.hosts[number - 1] as string)
+      .replace('bind :6400', `bind :${this.#proxyPort}`)
+      .replace('bind :7000', `bind :${this.shard?.httpPort ?? 7000}`)
     const secure = plain.replace(/, add: (.*)\n(.*)/g, '\n$2 $1').replaceAll('/etc/epaxos/ca.crt', this.ca)
-    const file = join(this.folder, 'haproxy.cfg')
+    const file = join(this.folder, `haproxy-${this.#proxyPort}.cfg`)
     writeFileSync(file, this.ca === '' ? plain : secure)
     this.processes.push({ host: 'haproxy', cli: new Cli(['-db', '-f', file], {}, ['haproxy']) })
+  }
+
+  /** Resolves when HAProxy sends new connections to the first machine. */
+  failedBack(): Promise<void> {
+    const activeId = () => this.ask('127.0.0.1', this.#proxyPort, 'sentinel myid')
+    return until('HAProxy fails back', async () => /^0+$/.test(`${await activeId()}`))
+  }
+
+  /** Deletes the data of a replica that is down. */
+  erase(host: string): void {
+    rmSync(join(this.folder, host), { recursive: true })
   }
 
   /** Resolves with whether a replica is ready; with null if it does not respond. */
@@ -116,18 +150,22 @@ export class EpaxosCluster extends Cluster {
   }
 
   async ready(): Promise<void> {
-    for (const host of HOSTS) await until(`${host} is ready`, async () => (await this.isReady(host)) === true)
+    for (const host of this.hosts) await until(`${host} is ready`, async () => (await this.isReady(host)) === true)
   }
 
   /** Each replica is stopped as soon as the previous one is ready, which is before HAProxy has noticed that. */
   async rollingRestart(): Promise<void> {
-    for (const host of HOSTS) await this.restart(host)
+    for (const host of this.hosts) await this.restart(host)
   }
 
   async writersElsewhere(): Promise<number> {
-    const clients = await Promise.all(HOSTS.slice(1).map((host) => this.ask(host, 6400, 'client list')))
+    const clients = await Promise.all(this.hosts.slice(1).map((host) => this.ask(host, 6400, 'client list')))
     const own = clients.flatMap((lines, i) => lines.filter((line) => line.endsWith(`replica=${i + 1}`)))
     return own.filter((line) => /cmd=(.push|eval|exec)/.test(line)).length
+  }
+
+  get #proxyPort(): number {
+    return this.shard?.redisPort ?? 6400
   }
 }
 

@@ -1,7 +1,10 @@
-/** Three machines with the addresses that the docs use. The caller must have its own network and mount namespaces. */
+/** Machines with the addresses that the docs use. The caller must have its own network and mount namespaces. */
 import { execFileSync, spawn } from 'node:child_process'
 
 export const HOSTS = ['10.0.0.1', '10.0.0.2', '10.0.0.3'] as const
+
+/** The machines of the second shard, in the trials that have one. */
+export const SECOND_HOSTS = ['10.0.1.1', '10.0.1.2', '10.0.1.3'] as const
 
 /** The machine of this process, the clients and HAProxy. */
 export const APPLICATION_HOST = '10.0.0.100'
@@ -15,13 +18,13 @@ function run(host: string, ...lines: string[]): void {
   for (const line of lines) execFileSync('env', [...on(host), ...line.split(' ')])
 }
 
-export function createNetwork(): void {
+export function createNetwork(hosts: readonly string[]): void {
   const configure = (host: string) =>
-    run(host, 'ip link set lo up', `ip address add ${host}/24 dev lan`, 'ip link set lan up')
+    run(host, 'ip link set lo up', `ip address add ${host}/16 dev lan`, 'ip link set lan up')
   // The names of network namespaces are files under /run.
   run(APPLICATION_HOST, 'mount -t tmpfs none /run', 'ip link add lan type bridge')
   configure(APPLICATION_HOST)
-  for (const [i, host] of HOSTS.entries()) {
+  for (const [i, host] of hosts.entries()) {
     run(APPLICATION_HOST, `ip netns add ${host}`)
     run(APPLICATION_HOST, `ip link add port${i} up master lan type veth peer name lan netns ${host}`)
     configure(host)

@@ -10,7 +10,7 @@ import {
   SLOW,
   violationsOf,
 } from './outcome.ts'
-import { CLIENTS, readRecipes } from './recipes.ts'
+import { CLIENTS, CLUSTER_CLIENTS, readRecipes, SHARDS_PAGE } from './recipes.ts'
 
 const test = suite('the checks of the failover recipes')
 
@@ -53,6 +53,11 @@ test('the page gives every client a recipe for HAProxy', () => {
     recipes.map(({ client }) => client),
     CLIENTS,
   )
+})
+
+test('the page on shards gives every cluster client a recipe', () => {
+  const clients = readRecipes(SHARDS_PAGE, CLUSTER_CLIENTS).map(({ client }) => client)
+  assert.equal(clients, CLUSTER_CLIENTS)
 })
 
 test.run()

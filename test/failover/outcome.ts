@@ -27,6 +27,7 @@ interface Anomalies {
 }
 
 export interface Outcome extends Anomalies {
+  /** "epaxos", "Redis", or the name of the shard that has the client's key. */
   readonly system: string
   readonly event: string
   readonly via: string
@@ -90,7 +91,7 @@ function isPlanned(event: string): boolean {
 /** Returns the promises of docs/failover.md that an outcome breaks. Redis is only measured. */
 export function violationsOf(outcome: Outcome): string[] {
   const { system, event, via, client, lost, twice, late, exits, pauseMs } = outcome
-  if (system !== 'epaxos') return []
+  if (system === 'Redis') return []
   const violations = [
     lost > mayLose(outcome) && `${lost} lost`,
     late > 0 && `${late} applied after a later write`,
@@ -99,5 +100,7 @@ export function violationsOf(outcome: Outcome): string[] {
     !failedOver(outcome) && 'no failover',
     event === SLOW && via === 'HAProxy' && pauseMs > SLOW_FAILOVER_MS && `no progress for ${pauseMs.toFixed(0)} ms`,
   ]
-  return violations.filter((text) => text !== false).map((text) => `${event}, ${client} with ${via}: ${text}`)
+  return violations
+    .filter((text) => text !== false)
+    .map((text) => `${system}, ${event}, ${client} with ${via}: ${text}`)
 }

@@ -1,10 +1,11 @@
-/** The clients under test, and their settings in docs/failover.md. */
+/** The clients under test, and their settings in docs/failover.md and docs/shards.md. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { blocksOf } from '../docs/page.ts'
 
 export const ROOT = join(import.meta.dirname, '../..')
 export const PAGE = join(ROOT, 'docs/failover.md')
+export const SHARDS_PAGE = join(ROOT, 'docs/shards.md')
 
 /** The root directory in which `.ci/install campaign` installs the clients that are not from npm. */
 export const CLIENTS_ROOT = join(ROOT, '.ci/clients')
@@ -27,12 +28,13 @@ export interface Recipe {
 
 const NODE = [process.execPath]
 const debian = (line: string) => ['chroot', CLIENTS_ROOT, 'env', '--chdir=/mnt', 'PATH=/usr/bin', ...line.split(' ')]
+const REDIS_PY = debian('/opt/redis-py/bin/python')
 const GO = debian('GO111MODULE=off GOROOT=/usr/lib/go GOPATH=/usr/share/gocode GOCACHE=/var/cache/go go run')
 
 export const CLIENTS: readonly Client[] = [
   { name: 'ioredis', file: 'ioredis.mjs', interpreter: NODE, workers: 0 },
   { name: 'node-redis', file: 'node-redis.mjs', interpreter: NODE, workers: 0 },
-  { name: 'redis-py', file: 'redis-py.py', interpreter: debian('/opt/redis-py/bin/python'), workers: 0 },
+  { name: 'redis-py', file: 'redis-py.py', interpreter: REDIS_PY, workers: 0 },
   { name: 'go-redis', file: 'go-redis.go', interpreter: GO, workers: 0 },
   { name: 'Predis', file: 'predis.php', interpreter: debian('php'), workers: 0 },
   { name: 'BullMQ', file: 'bullmq.mjs', interpreter: NODE, workers: 1 },
@@ -41,16 +43,25 @@ export const CLIENTS: readonly Client[] = [
   { name: 'RQ', file: 'rq-jobs.py', interpreter: debian('python3'), workers: 2 },
 ]
 
-/** Returns a recipe for each client of each block that is marked `recipe VIA CLIENT…`, in the order of `CLIENTS`. */
-export function readRecipes(): Recipe[] {
-  const blocks = blocksOf(readFileSync(PAGE, 'utf8')).filter(({ words }) => words[0] === 'recipe')
+export const CLUSTER_CLIENTS: readonly Client[] = [
+  { name: 'ioredis', file: 'ioredis-cluster.mjs', interpreter: NODE, workers: 0 },
+  { name: 'node-redis', file: 'node-redis-cluster.mjs', interpreter: NODE, workers: 0 },
+  { name: 'GLIDE', file: 'glide-cluster.mjs', interpreter: NODE, workers: 0 },
+  { name: 'redis-py', file: 'redis-py-cluster.py', interpreter: REDIS_PY, workers: 0 },
+  { name: 'go-redis', file: 'go-redis-cluster.go', interpreter: GO, workers: 0 },
+  { name: 'BullMQ', file: 'bullmq.mjs', interpreter: NODE, workers: 1 },
+]
+
+/** Returns a recipe for each client of each block that is marked `recipe VIA CLIENT…`, in the order of `clients`. */
+export function readRecipes(page = PAGE, clients = CLIENTS): Recipe[] {
+  const blocks = blocksOf(readFileSync(page, 'utf8')).filter(({ words }) => words[0] === 'recipe')
   const recipes = blocks.flatMap(({ words: [, via = '', ...names], text }) =>
     names.map((name) => {
-      const client = CLIENTS.find((one) => one.name === name)
-      if (client === undefined) throw new Error(`client ${name} of docs/failover.md not found`)
+      const client = clients.find((one) => one.name === name)
+      if (client === undefined) throw new Error(`client ${name} of ${page} not found`)
       const program = readFileSync(join(import.meta.dirname, 'clients', client.file), 'utf8')
       return { via, client, source: program.replace(/(\/\/|#) The recipe goes here\./, () => text) }
     }),
   )
-  return recipes.sort((a, b) => CLIENTS.indexOf(a.client) - CLIENTS.indexOf(b.client))
+  return recipes.sort((a, b) => clients.indexOf(a.client) - clients.indexOf(b.client))
 }

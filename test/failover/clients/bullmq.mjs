@@ -1,5 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { Queue, Worker } from 'bullmq'
+import { Cluster } from 'ioredis'
 import { key, password, role, writeForever } from './calls.mjs'
 
 // The recipe goes here.
