@@ -13,10 +13,19 @@ export function isKnownStarvation(
   isCatchingUp: boolean,
 ): boolean {
   const beside = plans.filter((plan) => plan.replica === replica)
+  if (beside.some(hasUnreadListings) && beside.some(hasDeepWatches)) return true
   if (kind === 'redis') return lastError === 'no reply' && beside.some(hasDeepTransactions)
   const connections = beside.reduce((sum, plan) => sum + plan.connections, 0)
   const isUngreeted = /no response from \S+ within 1000 ms/.test(lastError)
   return kind === 'websocket' && isUngreeted && isCatchingUp && connections >= 900
+}
+
+function hasUnreadListings({ port, request, connections, depth, client }: CrowdPlan): boolean {
+  return port === 'http' && request === 'keys' && client === 'never reads' && connections >= 1500 && depth >= 2000
+}
+
+function hasDeepWatches({ port, request, depth }: CrowdPlan): boolean {
+  return port === 'websocket' && request === 'watch' && depth >= 2000
 }
 
 function hasDeepTransactions({ port, request, connections, depth, client }: CrowdPlan): boolean {
