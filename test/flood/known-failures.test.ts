@@ -34,4 +34,15 @@ test('the library is known not to connect only beside many connections, while a 
   assert.not(isKnownStarvation(client, [CROWD], true))
 })
 
+test('all clients of a replica are known to starve only beside both unread listings and watches', () => {
+  const client = { kind: '/livez', replica: 1, lastError: '' } as const
+  const crowds = [
+    { ...CROWD, request: 'watch' },
+    { ...CROWD, port: 'http', request: 'keys', connections: 1500, client: 'never reads' },
+  ] as const
+  assert.ok(isKnownStarvation(client, crowds, false))
+  assert.not(isKnownStarvation({ ...client, replica: 0 }, crowds, false))
+  for (const crowd of crowds) assert.not(isKnownStarvation(client, [crowd], false))
+})
+
 test.run()
