@@ -141,6 +141,10 @@ export async function assertNothingLost(port: number, acknowledged: Acknowledged
     for (const state of ['completed', 'delayed']) states.zrange(`bull:jobs:${state}`, 0, -1)
     for (const state of ['wait', 'active']) states.lrange(`bull:jobs:${state}`, 0, -1)
     const jobs = (await states.exec()).map(([, ids]: [null, string[]]) => ids)
+    // BullMQ moves a job here if its completion gets an error.
+    const failed: string[] = await redis.zrange('bull:jobs:failed', 0, -1)
+    const reasons = await Promise.all(failed.map((id) => redis.hget(`bull:jobs:${id}`, 'failedReason')))
+    assert.equal(reasons, [], 'failed jobs')
     assert.equal(missing(added, jobs.flat()), [], 'lost jobs')
     assert.equal(missing(completed, jobs[0]), [], 'lost completions of jobs')
 
