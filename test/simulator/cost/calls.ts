@@ -60,7 +60,7 @@ const SAMPLES: Readonly<Record<string, string>> = {
   psubscribe: '$ news; punsubscribe',
   ssubscribe: '$ news; sunsubscribe',
   'publish spublish': '$ weather rain',
-  'echo client|setname config|get': '$ word',
+  'echo client|setname config|get cluster|keyslot': '$ word',
   auth: '$ default password',
   select: '$ 1; incr string:key; $ 0',
   wait: '$ 1 0',

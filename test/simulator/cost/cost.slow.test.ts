@@ -40,8 +40,9 @@ test('every command has a call that succeeds, and those that may cost more do', 
       if (roundTrips > MAX_ROUND_TRIPS) costly.push(name)
       if (name === 'script|flush') await connection.pipeline(SETUP)
     }
-    // These have no reply but an error.
-    assert.equal(failing, [...ALWAYS_FAIL, 'script|kill', 'monitor', 'shutdown'])
+    // These have no reply but an error, as has `CLUSTER` without `--redis-shards`.
+    const cluster = ['slots', 'shards', 'nodes', 'info', 'keyslot'].map((name) => `cluster|${name}`)
+    assert.equal(failing, [...ALWAYS_FAIL, 'script|kill', 'monitor', 'shutdown', ...cluster])
     assert.equal(costly.sort(), [...BY_DESIGN.keys()].sort())
   }))
 
