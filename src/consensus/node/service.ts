@@ -118,6 +118,10 @@ export class ReplicaService implements Requests {
     return notReady
   }
 
+  get isChanging(): boolean {
+    return this.#runner.isChanging
+  }
+
   get id(): number | null {
     return this.#runner.members === null ? null : this.#runner.id
   }

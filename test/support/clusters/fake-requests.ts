@@ -43,6 +43,7 @@ export class FakeRequests implements Requests {
   clientUrl = ''
   clientUrls: readonly string[] = []
   notReady: NotReady | null = null
+  readonly isChanging = false
   readonly token = ''
   readonly security = new Security(null, SILENT)
   readonly budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: 2000 })

@@ -289,6 +289,11 @@ export interface Requests {
    * `min` reads.
    */
   readonly notReady: NotReady | null
+  /**
+   * Whether the replica is not ready because the cluster is changing its epoch, so that failing over would not help.
+   * A change counts for at most `OUTAGE_SILENCE_MS`, after which clients may have failed over.
+   */
+  readonly isChanging: boolean
 
   /**
    * Submits a group of commands (groups.ts) and copies its bytes. `respond` is called exactly once, synchronously if

@@ -3,6 +3,7 @@ import type { Engine } from '../../../core/engine/engine.ts'
 import { loadEngine } from '../../../core/engine/index.ts'
 import { isSameClusterVersion } from '../../../core/protocol/cluster-version.ts'
 import { addressesOf, Epochs, haveSameMembers, type Membership } from '../../../core/protocol/membership.ts'
+import { OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
@@ -67,6 +68,8 @@ export class EpochRunner {
   /** How often this replica has entered the bootstrap after waiting. */
   #bootstrapAttempts = 0
   #rollovers = 0
+  /** When this replica last learned that its epoch ends, in ms; null once {@link isChanging} has expired. */
+  #changeMs: number | null = null
   #stopMountWatch = () => {}
 
   constructor(given: EpochRunnerOptions<StateMachine>) {
@@ -144,6 +147,17 @@ export class EpochRunner {
 
   get notReady(): NotReady | null {
     return this.node.notReady
+  }
+
+  /** See `Requests.isChanging`. */
+  get isChanging(): boolean {
+    if (this.#changeMs === null) return false
+    if (this.#options.clock.now() - this.#changeMs >= OUTAGE_SILENCE_MS) this.#changeMs = null
+    return this.#changeMs !== null && this.node.role.kind === 'member' && this.notReady !== null
+  }
+
+  readonly #onEnding = (): void => {
+    this.#changeMs = this.#options.clock.now()
   }
 
   /** Restores the state, then listens and connects. */
@@ -252,6 +266,7 @@ export class EpochRunner {
       epochs: this.#epochs as Epochs,
       epochStart: this.#start,
       listener: this.reconfiguration.listener,
+      ending: this.#onEnding,
       ended: (next) => {
         this.node.otherEpochs?.stop()
         this.#advance(next, member.handOver(), member.sessions)
@@ -404,6 +419,7 @@ export class EpochRunner {
       store,
       node: this.node,
       epoch: this.members?.epoch ?? -1,
+      ending: this.#onEnding,
       enter: (reader, clusterId) => this.#follow(reader, clusterId, store),
       heard: (from, message) => this.#links.heard(from, message),
       failed: this.#fail,

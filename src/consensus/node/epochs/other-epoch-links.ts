@@ -47,6 +47,8 @@ export interface OtherEpochLinksOptions {
     readonly joining: JoinProcess | null
     readonly isClosing: boolean
   }
+  /** Called when a peer turns out to be in a later epoch. */
+  readonly ending: () => void
   /** Enters the epoch of the checkpoint. Rejects with `corrupt` or `malformed` if the checkpoint is unusable. */
   readonly enter: (reader: CheckpointReader, clusterId: string) => Promise<void>
   /** Called for every cross-epoch message. Checkpoint transfer is handled by this class. */
@@ -114,6 +116,7 @@ export class OtherEpochLinks {
     const sinceMs = isBehind ? (this.#later as Later).sinceMs : nowMs
     this.#later = { epoch, clusterId, sinceMs, fetcher: this.#fetcher(epoch, clusterId) }
     this.laterEpoch = epoch
+    this.#options.ending()
     this.#linkedMs = nowMs
     this.#startPolling()
   }

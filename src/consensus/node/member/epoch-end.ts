@@ -94,7 +94,7 @@ export class EpochEnd {
    * executes the change again.
    */
   executed(bytes: Uint8Array): boolean {
-    const { epochs, identity, logger } = this.#member.options
+    const { epochs, identity, logger, ending } = this.#member.options
     const next = tryDecodeMembership(bytes)
     if (next === null || !epochs.executed(next)) return false
     const known = knownTo(identity)
@@ -105,6 +105,7 @@ export class EpochEnd {
     }
     const members = next.members.map(({ id }) => id)
     logger.info({ epoch: next.epoch, members }, 'membership change applied; epoch closed')
+    ending()
     return true
   }
 

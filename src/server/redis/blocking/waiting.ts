@@ -135,7 +135,8 @@ export class BlockedClients {
     this.#replica.read(encodeGroup([sizesCommand()]), 'linearizable', (response) => {
       for (const waiter of timedOut) {
         if (!this.#timedOut.delete(waiter) || waiter.isInFlight) continue
-        if (response.outcome !== 'done') waiter.woken(response)
+        if (response.outcome !== 'done' && this.#replica.isChanging) this.end(waiter)
+        else if (response.outcome !== 'done') waiter.woken(response)
         else if (this.#hasSomething(waiter)) this.#ask(waiter)
         else waiter.woken('timeout')
       }

@@ -70,6 +70,9 @@ const PROBE_MS = 1000
 /** A client that ends its input this long after its last request has given up. One that half-closes does so at once. */
 const GIVE_UP_MS = 500
 
+/** How often waiting commands check whether an epoch change has ended. */
+const EPOCH_POLL_MS = 50
+
 const NO_REPLY: Plan = alone(() => {})
 
 /** The byte stream of one client, which may be half open: TCP, TLS, or the simulator's. */
@@ -485,9 +488,10 @@ export class RedisConnection implements Wire {
     if (!this.#hasInput && pipeline.backlog.isEmpty) {
       if (pipeline.first !== undefined) return false
       this.session.commandBytes = 0
-      if (pipeline.throttle.isActive) pipeline.throttle.reset()
+      if (pipeline.throttle.isActive || pipeline.throttle.hasWaited) pipeline.throttle.reset()
       return false
     }
+    if (this.#options.port.replica.isChanging) return this.#awaitEpoch()
     if (!this.#mayCollect) return false
     const group = pipeline.nextGroup()
     if (group === null) return false
@@ -499,6 +503,13 @@ export class RedisConnection implements Wire {
     if (group.isEmpty || (group.isLocal && pipeline.postpone(group))) return false
     pipeline.submit(group, this.#options.requesters.of(this.session))
     return true
+  }
+
+  /** Redis clients do not retry after `LOADING`, and BullMQ fails a job that it cannot complete. So commands wait. */
+  #awaitEpoch(): false {
+    this.#pipeline.throttle.hasWaited = true
+    this.#runtime.after(EPOCH_POLL_MS, this.#yield()).unref()
+    return false
   }
 
   /** While the budget is spent, a large session needs a reservation to grow. A blocked client never waits for one. */

@@ -233,9 +233,11 @@ export class Pipeline {
     if (this.#signal.aborted) return this.#listener.guard(() => this.#undelivered.putBackIfEnded())
     if (response?.outcome === 'refused' && response.code === ErrorCode.busy && flight.group.writes) {
       flight.isRetried = this.throttle.retries(flight.group)
-      // A later group would take the place of this one in the stream.
-      this.#isDraining ||= flight.isRetried
+    } else if (response?.outcome === 'refused' && response.code === ErrorCode.notReady) {
+      flight.isRetried = this.#port.replica.isChanging
     } else if (flight === this.#flights[0]) this.throttle.refusedMs = null
+    // A later group would take the place of this one in the stream.
+    if (flight.isRetried) this.#isDraining = true
     const bytes = response?.outcome === 'done' ? response.results.length : 0
     this.#resultBytes += bytes
     this.#expectedBytes -= flight.expectedBytes

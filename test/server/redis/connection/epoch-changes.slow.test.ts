@@ -1,0 +1,117 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { Checkpointer } from '../../../../src/consensus/node/checkpoints/checkpointer.ts'
+import { rolloverOf } from '../../../../src/consensus/node/epochs/changes.ts'
+import { OUTAGE_SILENCE_MS } from '../../../../src/core/protocol/timing.ts'
+import { Failure, type RedisCommand, type Reply } from '../../../simulator/applications/redis-client.ts'
+import { CLOSED } from '../../../support/sites/site-connection.ts'
+import { FIVE_SITES_MS, ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+
+const test = suite('Redis commands wait during an epoch change')
+
+const LAN_MS = [0, 1, 2].map((from) => [0, 1, 2].map((to) => (from === to ? 0 : 2)))
+
+const ONE_FAR_MS = [
+  [0, 2, 150],
+  [2, 0, 150],
+  [150, 150, 0],
+]
+
+const OTHER_COMMANDS: readonly RedisCommand[] = [
+  ['get', 'lock'],
+  ['set', 'lock', 'x', 'px', '100'],
+  ['eval', "return redis.call('incr', KEYS[1])", '1', 'scripts'],
+  ['keys', '*'],
+  ['blpop', 'empty', '0.01'],
+  ['ping'],
+]
+
+const rollOver = ({ runner }: Site) => runner.member.epochEnd.propose(rolloverOf(runner.node.members, runner.cluster))
+
+/** Unlike TCP, a simulated link that closes loses the commits in flight, so that a member needs a checkpoint. */
+function keepLinksOpen({ sites, sleep }: Sites, ms: number): void {
+  for (const { runner } of sites) {
+    const checkpointer = runner.member.checkpointer as Checkpointer
+    const end = checkpointer.end.bind(checkpointer)
+    checkpointer.end = () => sleep(ms).then(end)
+  }
+}
+
+/** Checks that no command fails during the change, and that overlapping writes are each applied once, in order. */
+async function assertServes(site: Site, { sleep }: Sites): Promise<void> {
+  const [writer, counts, errors] = [site.redis(), [] as Promise<Reply>[], new Set<string>()]
+  const others = OTHER_COMMANDS.map(async (command) => {
+    for (const connection = site.redis(); counts.length < 200; await sleep(20)) {
+      const reply = await connection.call(...command)
+      if (reply instanceof Failure) errors.add(`${command[0]} at ${site.runner.id}: ${JSON.stringify(reply)}`)
+    }
+  })
+  for (; counts.length < 200; await sleep(20)) counts.push(writer.call('incr', `count/${site.runner.id}`))
+  await Promise.all(others)
+  assert.equal([...errors], [])
+  assert.equal(
+    await Promise.all(counts),
+    counts.map((_, at) => at + 1),
+  )
+  assert.is(site.runner.member.epoch, 1)
+}
+
+for (const [where, roundTripMs] of [
+  ['on a LAN', LAN_MS],
+  ['with one distant member', ONE_FAR_MS],
+  ['in three regions', ROUND_TRIP_MS],
+  ['in five regions', FIVE_SITES_MS],
+] as const) {
+  for (const removed of [null, 1]) {
+    test(`none fails during a ${removed === null ? 'rollover' : 'removal'} ${where}`, () =>
+      withSites(
+        async (cluster) => {
+          const { sites, sleep } = cluster
+          keepLinksOpen(cluster, Math.max(...roundTripMs.flat()))
+          const change = sleep(500).then(() =>
+            removed === null ? rollOver(sites[0]) : sites[0].runner.change({ kind: 'remove', id: removed }, true),
+          )
+          const staying = sites.filter((_, id) => id !== removed)
+          await Promise.all([change, ...staying.map((site) => assertServes(site, cluster))])
+        },
+        { roundTripMs },
+      ))
+  }
+}
+
+/** Runs `body` at a site that has closed the epoch, and whose peers are paused until `resume` is called. */
+function withStalledChange(body: (cluster: Sites, resume: () => void) => Promise<void>): Promise<void> {
+  return withSites(
+    async (cluster) => {
+      const [site, ...peers] = cluster.sites
+      await rollOver(site)
+      for (const { process } of peers) process.pause()
+      await body(cluster, () => {
+        for (const { process } of peers) process.resume()
+      })
+    },
+    { roundTripMs: LAN_MS },
+  )
+}
+
+test('a change that lasts as long as an outage ends the wait with LOADING', () =>
+  withStalledChange(async ({ sites: [site], sleep }, resume) => {
+    const reply = site.redis().call('set', 'k', 'v')
+    assert.is(await Promise.race([reply, sleep(OUTAGE_SILENCE_MS - 100)]), undefined)
+    assert.match(JSON.stringify(await Promise.race([reply, sleep(200)])), 'LOADING')
+    resume()
+  }))
+
+test('the write of a client that gives up is dropped, and that of one that half-closes is applied', () =>
+  withStalledChange(async ({ sites: [site], sleep }, resume) => {
+    const [impatient, halfClosed] = [site.redis(), site.redis()]
+    const replies = [impatient.call('set', 'a', 'v'), halfClosed.call('set', 'b', 'v')]
+    halfClosed.end()
+    await sleep(600)
+    impatient.end()
+    resume()
+    assert.equal(await Promise.all(replies), [CLOSED, 'OK'])
+    assert.equal(await site.redis().call('mget', 'a', 'b'), [null, 'v'])
+  }))
+
+test.run()
