@@ -45,4 +45,12 @@ test('all clients of a replica are known to starve only beside both unread listi
   for (const crowd of crowds) assert.not(isKnownStarvation(client, [crowd], false))
 })
 
+test('writes are known to time out only beside both pipelined large reads and deep pipelines of pushes', () => {
+  const client = { kind: 'http', replica: 1, lastError: 'got 504 request timed out' } as const
+  const crowds = ['smembers', 'push'].map((request) => ({ ...CROWD, port: 'redis', request }) as const)
+  assert.ok(isKnownStarvation(client, crowds, false))
+  for (const other of OTHER_CLIENTS.slice(1)) assert.not(isKnownStarvation({ ...client, ...other }, crowds, false))
+  for (const crowd of crowds) assert.not(isKnownStarvation(client, [crowd], false))
+})
+
 test.run()

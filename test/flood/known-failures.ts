@@ -14,6 +14,8 @@ export function isKnownStarvation(
 ): boolean {
   const beside = plans.filter((plan) => plan.replica === replica)
   if (beside.some(hasUnreadListings) && beside.some(hasDeepWatches)) return true
+  const hasTimedOut = /request timed out|earlier write on this connection|no response within/.test(lastError)
+  if (hasTimedOut && !kind.startsWith('/') && beside.some(hasLargeReads) && beside.some(hasDeepPushes)) return true
   if (kind === 'redis') return lastError === 'no reply' && beside.some(hasDeepTransactions)
   const connections = beside.reduce((sum, plan) => sum + plan.connections, 0)
   const isUngreeted = /no response from \S+ within 1000 ms/.test(lastError)
@@ -22,6 +24,14 @@ export function isKnownStarvation(
 
 function hasUnreadListings({ port, request, connections, depth, client }: CrowdPlan): boolean {
   return port === 'http' && request === 'keys' && client === 'never reads' && connections >= 1500 && depth >= 2000
+}
+
+function hasLargeReads({ request, connections, depth, client }: CrowdPlan): boolean {
+  return request === 'smembers' && client === 'reads' && connections >= 10 && depth >= 100
+}
+
+function hasDeepPushes({ port, request, connections, depth }: CrowdPlan): boolean {
+  return port === 'redis' && request === 'push' && connections >= 300 && depth >= 2000
 }
 
 function hasDeepWatches({ port, request, depth }: CrowdPlan): boolean {
