@@ -68,7 +68,8 @@ export class EpochRunner {
   /** How often this replica has entered the bootstrap after waiting. */
   #bootstrapAttempts = 0
   #rollovers = 0
-  /** When this replica last learned that its epoch ends, in ms; null once {@link isChanging} has expired. */
+  /** The last epoch that has ended while it served, and when, in ms; null once {@link isChanging} has expired. */
+  #changedEpoch = -1
   #changeMs: number | null = null
   #stopMountWatch = () => {}
 
@@ -156,7 +157,11 @@ export class EpochRunner {
     return this.#changeMs !== null && this.node.role.kind === 'member' && this.notReady !== null
   }
 
+  /** A member that restarts or reconnects after a change is merely behind, and its clients should fail over. */
   readonly #onEnding = (): void => {
+    const { member } = this.node
+    if (member?.outages.isServing !== true || member.epoch === this.#changedEpoch) return
+    this.#changedEpoch = member.epoch
     this.#changeMs = this.#options.clock.now()
   }
 

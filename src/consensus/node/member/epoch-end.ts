@@ -12,7 +12,7 @@ import { CheckpointInDoubt } from '../../storage/checkpoint-store.ts'
 import type { CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Journal } from '../../storage/journal.ts'
 import { knownTo } from '../../transport/transport.ts'
-import { type Respond, refusalBy } from '../base/requests.ts'
+import { notReadyRefusal, type Respond, refusalBy } from '../base/requests.ts'
 import type { CatchUp } from '../checkpoints/catch-up.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
@@ -278,7 +278,7 @@ export class EpochEnd {
       // No member notices a pause between two epochs, in which a remote client may have failed over.
       const isOverdue = deadlineMs <= nowMs && requester.origin === undefined
       for (const respond of waiters) {
-        if (isOverdue) respond({ outcome: 'refused', code: ErrorCode.notReady, message: OVERDUE })
+        if (isOverdue) respond(OVERDUE)
         else retake(respond, () => proposals.submit(group, nowMs, respond, requester, deadlineMs, 'carried'))
       }
     }
@@ -296,7 +296,7 @@ function retake(respond: Respond, submit: () => void): void {
   }
 }
 
-const OVERDUE = 'the request timed out during a membership change'
+const OVERDUE = notReadyRefusal({ kind: 'paused', text: 'the request timed out during a membership change' })
 
 const SUPERSEDED = 'another membership change came first'
 

@@ -64,6 +64,11 @@ export class Outages implements TurnPart {
     this.#member = member
   }
 
+  /** Whether the member has reached a quorum in its epoch, and is not cut off. */
+  get isServing(): boolean {
+    return this.#contact === 'serving'
+  }
+
   /** The servers hang up. Clients must not return before the member has executed what it has missed. */
   #begin(): void {
     this.#member.readiness.restart()

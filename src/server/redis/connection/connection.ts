@@ -488,10 +488,10 @@ export class RedisConnection implements Wire {
     if (!this.#hasInput && pipeline.backlog.isEmpty) {
       if (pipeline.first !== undefined) return false
       this.session.commandBytes = 0
-      if (pipeline.throttle.isActive || pipeline.throttle.hasWaited) pipeline.throttle.reset()
+      if (pipeline.throttle.isActive) pipeline.throttle.reset()
       return false
     }
-    if (this.#options.port.replica.isChanging) return this.#awaitEpoch()
+    if (pipeline.awaitsEpoch) return this.#awaitEpoch()
     if (!this.#mayCollect) return false
     const group = pipeline.nextGroup()
     if (group === null) return false
@@ -505,9 +505,8 @@ export class RedisConnection implements Wire {
     return true
   }
 
-  /** Redis clients do not retry after `LOADING`, and BullMQ fails a job that it cannot complete. So commands wait. */
+  /** Leaves the input unplanned, so that `PING` and `INFO` wait too. */
   #awaitEpoch(): false {
-    this.#pipeline.throttle.hasWaited = true
     this.#runtime.after(EPOCH_POLL_MS, this.#yield()).unref()
     return false
   }

@@ -101,6 +101,14 @@ export class Pipeline {
     return !this.#signal.aborted && (this.#flights.length > 0 || !this.backlog.isEmpty)
   }
 
+  /**
+   * Whether commands wait for an epoch change to end. Few clients retry after `LOADING`, and BullMQ fails a job that it
+   * cannot complete. A client that has ended its input may have failed over, so its commands are refused.
+   */
+  get awaitsEpoch(): boolean {
+    return this.#port.replica.isChanging && !this.throttle.hasEnded
+  }
+
   /** Whether a pop is in flight, whose result may have to be put back. */
   get awaitsPop(): boolean {
     return this.#flights.some(({ group, response }) => group.hasPops && response === undefined)
@@ -234,7 +242,7 @@ export class Pipeline {
     if (response?.outcome === 'refused' && response.code === ErrorCode.busy && flight.group.writes) {
       flight.isRetried = this.throttle.retries(flight.group)
     } else if (response?.outcome === 'refused' && response.code === ErrorCode.notReady) {
-      flight.isRetried = this.#port.replica.isChanging
+      flight.isRetried = this.awaitsEpoch && response.notReady !== 'paused'
     } else if (flight === this.#flights[0]) this.throttle.refusedMs = null
     // A later group would take the place of this one in the stream.
     if (flight.isRetried) this.#isDraining = true

@@ -25,7 +25,7 @@ const START_WORK = 4 << 10
 export class Throttle {
   /** Whether no group may be submitted until `resume` is called. */
   isClosed = false
-  /** Whether there was a long group, and whether any group had to wait, since the last {@link reset}. */
+  /** Whether there was a long group, and whether one had to wait, since the last {@link reset}. */
   isActive = false
   hasWaited = false
   /** The client has ended its input, and may have left. So no wait is repeated. */

@@ -102,16 +102,45 @@ test('a change that lasts as long as an outage ends the wait with LOADING', () =
     resume()
   }))
 
-test('the write of a client that gives up is dropped, and that of one that half-closes is applied', () =>
+test('the writes of a client that closes while it waits are refused', () =>
   withStalledChange(async ({ sites: [site], sleep }, resume) => {
-    const [impatient, halfClosed] = [site.redis(), site.redis()]
-    const replies = [impatient.call('set', 'a', 'v'), halfClosed.call('set', 'b', 'v')]
-    halfClosed.end()
-    await sleep(600)
-    impatient.end()
+    const connection = site.redis()
+    const reply = connection.call('set', 'k', 'v')
+    await sleep(100)
+    connection.end()
+    assert.match(JSON.stringify(await Promise.race([reply, sleep(100)])), 'LOADING')
     resume()
-    assert.equal(await Promise.all(replies), [CLOSED, 'OK'])
-    assert.equal(await site.redis().call('mget', 'a', 'b'), [null, 'v'])
+    assert.is(await site.redis().call('get', 'k'), null)
   }))
+
+test('a write that has timed out during the change is not retried', () =>
+  withSites(
+    async (cluster) => {
+      const [site, other] = cluster.sites
+      keepLinksOpen(cluster, 2000)
+      site.runner.member.proposals.turn = site.runner.member.proposals.poll = () => {}
+      const reply = site.redis().call('set', 'k', 'v')
+      await rollOver(other)
+      assert.is(await reply, CLOSED)
+      assert.is(await other.redis().call('get', 'k'), null)
+    },
+    { roundTripMs: LAN_MS, requestTimeoutMs: 1500 },
+  ))
+
+test('a member that was cut off during the change does not make its clients wait', () =>
+  withSites(
+    async ({ sites: [other, , site], sleep, network }) => {
+      for (const id of [0, 1]) {
+        network.cut(id, 2)
+        network.cut(2, id)
+      }
+      await rollOver(other)
+      await sleep(3000)
+      network.healAll()
+      while (site.runner.notReady?.kind !== 'needs checkpoint') await sleep(1)
+      assert.match(JSON.stringify(await site.redis().call('ping')), 'LOADING behind')
+    },
+    { roundTripMs: LAN_MS },
+  ))
 
 test.run()
