@@ -53,4 +53,12 @@ test('writes are known to time out only beside both pipelined large reads and de
   for (const crowd of crowds) assert.not(isKnownStarvation(client, [crowd], false))
 })
 
+test('a client is known to be refused as busy only beside a crowd that reads through the log', () => {
+  const client = { kind: 'websocket', replica: 1, lastError: 'too many commands are waiting' } as const
+  const crowd = { ...CROWD, port: 'http', request: 'get through the log', connections: 1500 } as const
+  assert.ok(isKnownStarvation(client, [crowd], false))
+  for (const other of [{ replica: 0 }, { request: 'put' }, { connections: 600 }])
+    assert.not(isKnownStarvation(client, [{ ...crowd, ...other }], false))
+})
+
 test.run()

@@ -16,6 +16,7 @@ export function isKnownStarvation(
   if (beside.some(hasUnreadListings) && beside.some(hasDeepWatches)) return true
   const hasTimedOut = /request timed out|earlier write on this connection|no response within/.test(lastError)
   if (hasTimedOut && !kind.startsWith('/') && beside.some(hasLargeReads) && beside.some(hasDeepPushes)) return true
+  if (lastError.includes('too many commands are waiting')) return beside.some(fillsQueue)
   if (kind === 'redis') return lastError === 'no reply' && beside.some(hasDeepTransactions)
   const connections = beside.reduce((sum, plan) => sum + plan.connections, 0)
   const isUngreeted = /no response from \S+ within 1000 ms/.test(lastError)
@@ -24,6 +25,10 @@ export function isKnownStarvation(
 
 function hasUnreadListings({ port, request, connections, depth, client }: CrowdPlan): boolean {
   return port === 'http' && request === 'keys' && client === 'never reads' && connections >= 1500 && depth >= 2000
+}
+
+function fillsQueue({ request, connections, client }: CrowdPlan): boolean {
+  return request === 'get through the log' && client === 'reads' && connections >= 1500
 }
 
 function hasLargeReads({ request, connections, depth, client }: CrowdPlan): boolean {
