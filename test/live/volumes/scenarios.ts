@@ -26,6 +26,8 @@ export interface Setting {
 /** Refusals that must end by themselves. */
 const TRANSIENT = /^(busy|not_ready|disk_full|timeout|unknown|closed|disconnected)$/
 
+const OUT_OF_SPACE = /disk space for a checkpoint|disk is nearly full/
+
 export class SmallCluster {
   readonly live: LiveCluster
   readonly volumes: readonly Volume[]
@@ -43,8 +45,8 @@ export class SmallCluster {
   }
 
   /** Puts a value that repeats `letter`, or with null deletes the key. Returns the error code, or an empty string. */
-  async attempt(key: number, letter: string | null): Promise<string> {
-    const url = `${this.live.url(key % 2)}/kv/${key}`
+  async attempt(key: number, letter: string | null, id = key % 2): Promise<string> {
+    const url = `${this.live.url(id)}/kv/${key}`
     const request = letter === null ? { method: 'DELETE' } : { method: 'PUT', body: this.#valueOf(letter) }
     const text = await fetch(url, request).then(
       (response) => response.text(),
@@ -245,18 +247,27 @@ export async function shrinks(cluster: SmallCluster): Promise<void> {
 export async function isRescued(cluster: SmallCluster): Promise<void> {
   const { live, volumes, setting } = cluster
   await cluster.setLimit(setting.volumeBytes)
-  const isStuck = () => live.ids.every((id) => /disk space for a checkpoint|disk full/.test(live.process(id).stderr))
+  // Members take checkpoints at different times, so one can refuse writes for good while the others accept them.
+  const writeAtAnyMember = async () => {
+    for (const id of live.ids) if ((await cluster.attempt(cluster.keys, 'a', id)) === '') return true
+    return false
+  }
+  // The volume of a member with a recent checkpoint is nearly full before its next one is due.
+  const isStuck = () => {
+    const logs = live.ids.map((id) => live.process(id).stderr)
+    return logs.some((log) => /disk space for a checkpoint/.test(log)) && logs.every((log) => OUT_OF_SPACE.test(log))
+  }
   // Each key has its own deadline, because a busy machine takes minutes to fill the volumes.
   for (let isWritten = true; isWritten; ) {
     await until(`key ${cluster.keys} is written, or no checkpoint fits`, async () => {
-      isWritten = (await cluster.attempt(cluster.keys, 'a')) === ''
+      isWritten = await writeAtAnyMember()
       return isWritten || isStuck()
     })
     if (isWritten) cluster.keys++
   }
   await live.stop(2)
   live.start(2)
-  await until('it starts on a full volume', async () => /disk (space|is nearly full)/.test(live.process(2).stderr))
+  await until('it starts on a full volume', async () => OUT_OF_SPACE.test(live.process(2).stderr))
   for (const volume of volumes) volume.enlarge(8 * setting.volumeBytes)
   await cluster.writeAll('b')
   await cluster.assertHolds('b')
