@@ -18,7 +18,10 @@ import { rejectsBallotJump } from './ranges.ts'
 import { decideRecover, postpone, recover, resendRecover } from './recover.ts'
 import { resendValidate, resendWaiting } from './validate.ts'
 
-/** The number of uncommitted slots checked per row and tick. Later instances wait until these are committed. */
+/**
+ * The number of uncommitted slots checked per row and tick. Later instances wait until these are committed. An instance
+ * whose recovery waits does not count, because it may wait for a later one (protocol.md §4).
+ */
 export const OPEN_PER_ROW = 256
 
 /** The maximum number of slots in one Ask. */
@@ -49,7 +52,7 @@ export function checkOpenInstances(context: Context): void {
       if (row.isCommitted(slot)) continue
       // An own slot that an instance depends on counts as used, even if this replica never proposed it.
       const instance = context.open(row.row, slot)
-      seen++
+      if (instance.waitings.length === 0) seen++
       if (instance.noticedMs === 0) instance.noticedMs = context.nowMs
       const source = sourceOfLarge(context, instance)
       if (source !== null && mayFetch && seen <= FETCH_WINDOW) mayFetch = !fetchLarge(context, instance, source)

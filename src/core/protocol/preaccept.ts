@@ -340,16 +340,18 @@ function chooseQuorum(context: Context, mayBeThrifty: boolean): Votes {
 
 /**
  * Whether this replica has voted for every instance that it adds to the initial dependencies. Only then may its
- * response count for the fast path of a thrifty instance (protocol.md §12). Safety does not depend on this, since an
- * extra dependency is harmless. It prevents a cycle of recoveries that wait for each other, in which each instance
- * depends on the previous one so that no Waiting ends a wait.
+ * response count for the fast path of a thrifty instance (protocol.md §12). A pre-accept that was not ok is no vote.
+ * Safety does not depend on this, since an extra dependency is harmless. It prevents a cycle of recoveries that wait
+ * for each other, in which each instance depends on the previous one so that no Waiting ends a wait.
  */
 function knowsAll(context: Context, initDeps: Vector, deps: Vector): boolean {
   for (let row = 0; row < deps.length; row++) {
     // Committed instances have been voted for, and there may be many of them, so they are skipped.
     const known = Math.max(initDeps[row] as number, context.row(row).committedPrefix)
     for (let slot = deps[row] as number; slot > known; slot--) {
-      if ((context.find(row, slot)?.phase ?? Phase.none) === Phase.none) return false
+      const added = context.find(row, slot)
+      if (added === undefined || added.phase === Phase.none) return false
+      if (added.phase === Phase.preAccepted && !added.ok) return false
     }
   }
   return true

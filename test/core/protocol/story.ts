@@ -128,12 +128,12 @@ export class Story {
   }
 
   /** Heals all links among the replicas that are up, and runs until every known instance is decided. */
-  settle(): void {
+  settle(limitMs = 5000): void {
     const { cluster } = this
     const up = cluster.replicas.filter((replica) => replica.up)
     cluster.note('-- from here on, the replicas that are up receive all messages, in order')
     for (const a of up) for (const b of up) if (a !== b) a.core.linkUp(b.id)
-    cluster.run(() => up.every((replica) => this.isDecided(replica)), 5000)
+    cluster.run(() => up.every((replica) => this.isDecided(replica)), limitMs)
     cluster.check()
   }
 

@@ -230,6 +230,11 @@ export const RECOVERY: readonly Mutant[] = [
     },
   },
   {
+    name: 'waiting recoveries keep the later slots of their row from being recovered',
+    patches: [{ file: 'core/protocol/liveness.ts', from: 'if (instance.waitings.length === 0) seen++', to: 'seen++' }],
+    detector: { by: 'test', file: 'core/protocol/waits.test.ts' },
+  },
+  {
     name: 'a lower ballot is promised after a higher one',
     patches: [
       {
