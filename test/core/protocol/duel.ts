@@ -44,7 +44,37 @@ interface Odds {
 export function duel(seed: number, makeEngine: (replicas: number) => Engine): Duelled {
   const random = new Random(seed)
   const replicas = random.pick([2, 3, 3, 4, 5, 5, 5, 5, 5, 5, 7, 9])
-  const odds: Odds = {
+  const odds = drawOdds(random)
+  const thrifty = random.pick([0, 0.5, 1])
+  const cluster = new Cluster({
+    isThrifty: () => random.chance(thrifty),
+    replicas,
+    makeEngine,
+    random: random.next,
+    autoSync: random.chance(0.5),
+    timing: DUEL_TIMING,
+  })
+  const observer = new Observer(cluster)
+  const run: Run = { cluster, random, odds, eager: random.chance(0.6), muted: [], restarts: 0, messages: 0 }
+  if (run.eager) cluster.cutAll()
+  play(run, 40 + random.below(120))
+  return conclude(run, observer)
+}
+
+/** No heartbeats are sent, no peer is suspected, and retries come within a few ms. */
+export const DUEL_TIMING = {
+  heartbeatMs: 1e9,
+  idleHeartbeatMs: 1e9,
+  checkIntervalMs: 1,
+  suspectMs: 1e9,
+  retryMs: 1,
+  recoverMs: 1,
+  maxRetryMs: 4,
+  quorumTimeoutMs: 1,
+}
+
+export function drawOdds(random: Random): Odds {
+  return {
     lostCommit: random.pick([0.2, 0.9, 1]),
     lost: random.pick([0, 0.02, 0.2]),
     repeated: random.pick([0, 0.1]),
@@ -54,42 +84,19 @@ export function duel(seed: number, makeEngine: (replicas: number) => Engine): Du
     sync: random.pick([0.1, 0.3]),
     recover: random.pick([0.02, 0.05, 0.1]),
   }
-  const thrifty = random.pick([0, 0.5, 1])
-  const cluster = new Cluster({
-    isThrifty: () => random.chance(thrifty),
-    replicas,
-    makeEngine,
-    random: random.next,
-    autoSync: random.chance(0.5),
-    timing: {
-      heartbeatMs: 1e9,
-      idleHeartbeatMs: 1e9,
-      checkIntervalMs: 1,
-      suspectMs: 1e9,
-      retryMs: 1,
-      recoverMs: 1,
-      maxRetryMs: 4,
-      quorumTimeoutMs: 1,
-    },
-  })
-  const observer = new Observer(cluster)
-  const run: Run = { cluster, random, odds, eager: random.chance(0.6), muted: [], restarts: 0, messages: 0 }
-  if (run.eager) cluster.cutAll()
-  play(run, 40 + random.below(120))
-  run.restarts += cluster.replicas.filter((replica) => !replica.up).length
+}
+
+/** Ends the faults, waits for all decisions, and checks them. */
+export function conclude(run: Run, { ends, sentByType }: Observer): Duelled {
+  const { cluster, random, messages } = run
+  const restarts = run.restarts + cluster.replicas.filter((replica) => !replica.up).length
   finish(cluster, random)
   cluster.check()
   const decisions = [...cluster.decisions].map(([id, { command, deps }]) => `${id}=${command}[${deps}]`).join(' ')
-  return {
-    ends: observer.ends,
-    sentByType: observer.sentByType,
-    restarts: run.restarts,
-    messages: run.messages,
-    decisions,
-  }
+  return { ends, sentByType, restarts, messages, decisions }
 }
 
-interface Run {
+export interface Run {
   readonly cluster: Cluster
   readonly random: Random
   readonly odds: Odds
@@ -102,7 +109,7 @@ interface Run {
 }
 
 function play(run: Run, steps: number): void {
-  const { cluster, random, odds } = run
+  const { cluster, random } = run
   const keys = random.chance(0.8) ? [['a']] : [['a'], ['a', 'b'], ['?a'], ['b'], ['*']]
   const proposers = pickProposers(run)
   const propose = (): void => {
@@ -121,11 +128,17 @@ function play(run: Run, steps: number): void {
     if (step === mutedFrom) run.muted = muted
     const replica = cluster.replica(random.below(cluster.replicas.length))
     if (proposers.length > 0 && random.chance(0.1)) propose()
-    else if (random.chance(odds.crash)) crashOrRestart(run, replica)
-    else if (random.chance(odds.recover)) provoke(run, replica)
-    else if (random.chance(odds.sync) && replica.up && replica.unsynced > 0) replica.sync()
-    else if (!deliverAny(run)) syncOrProvoke(run, replica)
+    else randomStep(run, replica)
   }
+}
+
+/** The replica crashes, restarts, recovers an instance or syncs its journal; or any message arrives or is lost. */
+export function randomStep(run: Run, replica: TestReplica): void {
+  const { random, odds } = run
+  if (random.chance(odds.crash)) crashOrRestart(run, replica)
+  else if (random.chance(odds.recover)) provoke(run, replica)
+  else if (random.chance(odds.sync) && replica.up && replica.unsynced > 0) replica.sync()
+  else if (!deliverAny(run)) syncOrProvoke(run, replica)
 }
 
 /**

@@ -1,5 +1,5 @@
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
-import type { Random } from '../../support/random.ts'
+import { type Random, shuffled } from '../../support/random.ts'
 import { CALLS, type Call } from './calls.ts'
 
 /** The calls of one client, which waits for no result. */
@@ -51,9 +51,4 @@ function drawPipeline(random: Random, once: readonly Call[][], often: readonly C
 function inTransaction(call: Call): Call {
   if (call.extra > 0 || TABLE.named(call.name)?.data === null) return call
   return { ...call, commands: [['multi'], ...call.commands, ['exec']] }
-}
-
-function shuffled<Item>(random: Random, items: readonly Item[]): Item[] {
-  const rest = [...items]
-  return items.flatMap(() => rest.splice(random.below(rest.length), 1))
 }
