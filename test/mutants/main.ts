@@ -1,26 +1,34 @@
 /**
  * `npm run mutants [-- WORD… --minutes M --jobs N]`: runs the mutants, N at a time; the detector of each must kill it
- * within M minutes. Prints each result as it arrives, and exits with 1 unless all were killed.
+ * within M minutes. Prints each result as it arrives, and exits with 1 unless all were killed. `--test FILE`, a path
+ * below `test/`, or `--search=FLAGS` replaces their detectors, to show what that test or search can find.
  */
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
 import { detect } from './detectors/detect.ts'
 import { MUTANTS } from './list.ts'
-import type { Mutant } from './mutant.ts'
+import type { Detector, Mutant } from './mutant.ts'
 
 const { values, positionals: words } = parseArgs({
   allowPositionals: true,
   options: {
     minutes: { type: 'string', default: '5' },
     jobs: { type: 'string', default: `${availableParallelism()}` },
+    test: { type: 'string' },
+    search: { type: 'string' },
   },
 })
 const jobs = Number(values.jobs)
 if (!Number.isInteger(jobs) || jobs < 1) throw new Error(`invalid --jobs: must be 1 or more, got ${values.jobs}`)
 
+function detectorOf({ detector }: Mutant): Detector {
+  if (values.test !== undefined) return { by: 'test', file: values.test, isFull: true }
+  return values.search === undefined ? detector : { by: 'model-check', bounds: values.search }
+}
+
 const chosen = MUTANTS.filter(
   ({ name, detector }) => words.length === 0 || words.some((word) => name.includes(word) || detector.by === word),
-)
+).map((mutant) => ({ ...mutant, detector: detectorOf(mutant) }))
 const waiting = chosen.values()
 const survivors: string[] = []
 let finished = 0

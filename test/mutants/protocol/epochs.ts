@@ -43,6 +43,6 @@ export const EPOCH_RULES: readonly Mutant[] = [
         to: 'members.length - this.membersWithoutCheckpoint.length >= 1)\n',
       },
     ],
-    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --changers 0 --recoveries 0' },
+    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --restarts 1 --changers 0' },
   },
 ]

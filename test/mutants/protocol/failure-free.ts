@@ -140,6 +140,17 @@ export const FAILURE_FREE: readonly Mutant[] = [
     detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 2' },
   },
   {
+    name: 'a Commit from below the promised ballot is ignored',
+    patches: [
+      {
+        file: 'core/protocol/commit.ts',
+        from: '  const attempt = instance.attempt\n',
+        to: '  if (message.ballot < instance.ballot) return\n  const attempt = instance.attempt\n',
+      },
+    ],
+    detector: { by: 'test', file: 'core/protocol/explore/orphans.slow.test.ts' },
+  },
+  {
     name: 'a batch writes only its first key, in the footprint that peers receive',
     patches: [
       {

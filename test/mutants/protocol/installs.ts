@@ -60,7 +60,7 @@ export const INSTALLS: readonly Mutant[] = [
           '    if (footprint !== null) engine.enter(',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/truncation/install-stories.test.ts' },
+    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --restarts 1 --checkpoints 1' },
   },
   {
     name: 'what was installed is announced before it is durable',

@@ -13,7 +13,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         to: '  return countVotes(responded) >= context.quorums.slow - 1\n',
       },
     ],
-    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 0 --reads 1' },
+    detector: { by: 'model-check', bounds: '--instances 1 --proposers 0 --recoveries 1 --reads 1' },
   },
   {
     name: 'a reader counts itself, and leaves its own index out',

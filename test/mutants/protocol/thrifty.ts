@@ -3,6 +3,8 @@ import type { Mutant } from '../mutant.ts'
 const OUTSIDER = '--replicas 5 --opening outsider --instances 2 --proposers 0,3 --thrifty 0,3 --recoveries 1'
 const FIVE = '--replicas 5 --instances 2 --proposers 0,1 --thrifty 0,1 --recoveries 1'
 
+const WAITS = { by: 'test', file: 'core/protocol/waits.test.ts' } as const
+
 /** Defects of the thrifty mode (protocol.md §12). */
 export const THRIFTY: readonly Mutant[] = [
   {
@@ -26,7 +28,17 @@ export const THRIFTY: readonly Mutant[] = [
     patches: [
       { file: 'core/protocol/preaccept.ts', from: '(message.mode === Mode.thrifty && knowsAll', to: '(knowsAll' },
     ],
-    detector: { by: 'model-check', bounds: OUTSIDER },
+    detector: { by: 'model-check', bounds: '--recoveries 1 --thrifty 0' },
+  },
+  {
+    name: 'a pre-accept that was not ok counts as a vote',
+    patches: [{ file: 'core/protocol/preaccept.ts', from: '&& !added.ok) return false', to: '&& false) return false' }],
+    detector: WAITS,
+  },
+  {
+    name: 'a chosen member responds ok whatever it adds',
+    patches: [{ file: 'core/protocol/preaccept.ts', from: ' && knowsAll(context, initDeps, deps))', to: ')' }],
+    detector: WAITS,
   },
   {
     name: 'members of a thrifty quorum need not agree',

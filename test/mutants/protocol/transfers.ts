@@ -5,6 +5,7 @@ const TRANSFERS_FILE = 'consensus/node/member/transfers.ts'
 const LIVENESS_FILE = 'core/protocol/liveness.ts'
 
 const SLOW_LINKS: Detector = { by: 'test', file: 'simulator/cost/large-values.slow.test.ts' }
+const EARLY_FOOTPRINTS: Detector = { by: 'test', file: 'core/protocol/large-batches.test.ts' }
 
 function mutant(name: string, patch: Patch, detector = SLOW_LINKS): Mutant {
   return { name, patches: [patch], detector }
@@ -49,7 +50,16 @@ export const TRANSFERS: readonly Mutant[] = [
       from: 'context.engine.enter(record.row, record.slot, record.footprint)',
       to: 'return',
     },
-    { by: 'test', file: 'core/protocol/large-batches.test.ts' },
+    EARLY_FOOTPRINTS,
+  ),
+  mutant(
+    'transfer: an early footprint is skipped whatever its keys',
+    {
+      file: 'core/protocol/core.ts',
+      from: '    this.engine.enter(row, slot, footprint)\n',
+      to: '    this.engine.enter(row, slot, Uint32Array.of(0))\n',
+    },
+    EARLY_FOOTPRINTS,
   ),
   mutant('transfer: a stream is reused at once after a large group', {
     file: 'consensus/node/clients/writes/groups/stream-pool.ts',

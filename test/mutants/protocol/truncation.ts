@@ -115,7 +115,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: '    assert(slot > 0,',
       },
     ],
-    detector: { by: 'simulator' },
+    detector: { by: 'model-check', bounds: '--beats 10 --opening truncated' },
   },
   {
     name: 'a Commit of a truncated instance commits it again',

@@ -249,6 +249,20 @@ export const CHANGES: readonly Mutant[] = [
     detector: { by: 'simulator', variant: 'changes' },
   },
   {
+    name: 'a learner gets batches in the order of their rows',
+    patches: [
+      {
+        file: 'consensus/node/epochs/learner-feed.ts',
+        from: '    this.#entries.push(entry)\n',
+        to:
+          '    const sent = this.#progress?.sent ?? this.#entries.length\n' +
+          '    const after = this.#entries.findLastIndex((other) => other.row <= row)\n' +
+          '    this.#entries.splice(Math.max(sent, after + 1), 0, entry)\n',
+      },
+    ],
+    detector: { by: 'simulator', variant: 'changes' },
+  },
+  {
     name: 'a learner gets what executes in the next epoch, too',
     patches: [
       {
