@@ -53,7 +53,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> extends Consensu
 
   private constructor(parts: ReplicaParts) {
     super(parts)
-    this.#inProcess = new InProcessServer(requestsOf(this), parts.runtime)
+    this.#inProcess = new InProcessServer(requestsOf(this), parts.runtime, parts.options.requestCheck)
   }
 
   /** Internal: serves `connect(replica)`. */

@@ -1,11 +1,6 @@
-import { GroupReader } from '../consensus/execution/group-reader.ts'
-import { GroupKind } from '../consensus/execution/groups.ts'
-import { decodeWatch, isWatch } from '../consensus/execution/watch.ts'
 import type { Requests } from '../consensus/node/base/requests.ts'
 import { type Address, formatAddress, parseAddress } from '../consensus/transport/links.ts'
 import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
-import { checkCommand, itemsOf, keysOf } from '../store/commands/operations.ts'
-import { Code, isCall, isUserCommand } from '../store/encoding/commands.ts'
 import {
   ALL_SLOTS,
   covers,
@@ -15,17 +10,12 @@ import {
   type SlotRange,
   slotsOfCluster,
   slotsText,
-  storedSlotOf,
 } from '../store/encoding/hash-slots.ts'
-import { Query } from '../store/encoding/queries.ts'
-import { isReserved } from '../store/encoding/reserved-keys.ts'
-import type { JsonCalls } from '../store/json/json-calls.ts'
+import { checkOwnKeys } from '../store/key-value/own-keys.ts'
 import { localKeys } from '../store/requests.ts'
 
 /** A cluster that owns some hash slots, and the address at which Redis clients reach it. */
 export interface Shard extends SlotRange, Address {}
-
-const reader = new GroupReader()
 
 /** The fixed assignment of all hash slots to clusters (docs/shards.md). */
 export class ShardMap {
@@ -65,40 +55,11 @@ export class ShardMap {
     return this.all.find((shard) => hasSlot(shard, slot)) as Shard
   }
 
-  /**
-   * Checks a request of the client port. Throws an `EpaxosError` with code `wrong_shard` if it names a key of another
-   * shard, or with another code if it is invalid.
-   */
+  /** Checks a request of the client port like {@link checkOwnKeys}, and names the owner of a refused key. */
   checkRequest(group: Uint8Array, replica: Requests): void {
     const calls = localKeys(replica)?.calls
-    for (const key of calls === undefined ? [] : keysIn(group, calls)) {
-      const slot = storedSlotOf(key)
-      if (hasSlot(this.own, slot)) continue
-      const owner = this.ownerOf(slot)
-      const what = isReserved(key) ? 'locks and elections belong' : `the key has hash slot ${slot}, which belongs`
-      const where = `the shard ${slotsText(owner)}, whose Redis address is ${formatAddress(owner)}`
-      throw new EpaxosError(ErrorCode.wrongShard, `${what} to ${where}`)
-    }
-  }
-}
-
-/** The keys of a request. Listings and watches cover one shard, so they name none, except the watch of a lock. */
-function* keysIn(group: Uint8Array, calls: JsonCalls): Iterable<Uint8Array> {
-  if (isWatch(group)) return yield* [decodeWatch(group).prefix].filter((prefix) => isReserved(prefix))
-  reader.open(group, 0)
-  while (reader.kind === GroupKind.commands && reader.next()) {
-    const { commandStart: start, commandEnd: end } = reader
-    if (isCall(group, start, end)) for (const { key } of calls.keysOf(group, start, end)) yield key
-    else if ((group[start] as number) < Query.page) yield* keysOfCommand(group, start, end)
-  }
-}
-
-function* keysOfCommand(bytes: Uint8Array, start: number, end: number): Iterable<Uint8Array> {
-  checkCommand(bytes, start, end, null)
-  for (const item of itemsOf(bytes, start, end)) {
-    if (item.code === Code.script)
-      throw new EpaxosError(ErrorCode.badCommand, 'a shard accepts scripts only on its Redis port')
-    if (!isUserCommand(item.code)) for (const { key } of keysOf(item)) yield key
+    const describe = (owner: Shard) => `the shard ${slotsText(owner)}, whose Redis address is ${formatAddress(owner)}`
+    if (calls !== undefined) checkOwnKeys(group, this.own, calls, (slot) => describe(this.ownerOf(slot)))
   }
 }
 

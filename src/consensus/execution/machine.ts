@@ -75,6 +75,19 @@ export interface StateMachine {
   readonly keyspace?: KeyspaceSupport | undefined
 }
 
+/** Throws an `EpaxosError` to refuse a request (a group or a watch) from the process of a replica. */
+export type RequestCheck = (group: Uint8Array) => void
+
+/**
+ * The key of an internal method of the key-value store, which returns the {@link RequestCheck} for the name of a
+ * cluster, or null if it needs none. It is no capability, because a machine that wraps the store has its own commands.
+ */
+export const REQUEST_CHECK: unique symbol = Symbol('requestCheck')
+
+export interface ChecksRequests {
+  [REQUEST_CHECK]?(cluster: string): RequestCheck | null
+}
+
 /** Creates state machines. Unlike a machine, which holds the state of one replica, a factory may be shared. */
 export interface MachineFactory<Machine extends StateMachine = StateMachine> {
   /** Returns a new machine in its initial state. */

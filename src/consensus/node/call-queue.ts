@@ -32,6 +32,8 @@ const BEHIND: Refusal = { code: ErrorCode.busy, message: 'timed out waiting for 
 
 export interface CallQueueOptions {
   readonly replica: Pick<Requests, 'notReady' | 'read' | 'openStream' | 'budget'>
+  /** Receives the calls; by default the replica itself. */
+  readonly entry?: Pick<Requests, 'read'>
   readonly clock: Pick<Clock, 'now' | 'after'>
   readonly requestTimeoutMs: number
   /** Whether the calls form a stream. */
@@ -110,12 +112,12 @@ export class CallQueue {
   }
 
   #send(call: Call): void {
-    const { replica, isOrdered } = this.#options
+    const { replica, entry = replica, isOrdered } = this.#options
     const { group, read } = call
     call.state = 'submitted'
     if (!isOrdered) {
       const respond = this.#counted(group, (response) => this.#onResponse(call, response))
-      return replica.read(group, read?.consistency ?? 'log', respond, read?.token, read === undefined ? CALLER : READER)
+      return entry.read(group, read?.consistency ?? 'log', respond, read?.token, read === undefined ? CALLER : READER)
     }
     this.#stream ??= replica.openStream()
     if (this.#stream === null || this.#waiting.length > 0) return this.#wait(call)
@@ -127,7 +129,7 @@ export class CallQueue {
       else this.#onResponse(call, response)
     })
     const requester: Requester = { acceptsLargeReplies: false, origin: 'application', stream: place }
-    replica.read(group, 'log', this.#counted(group, respond), '', requester)
+    entry.read(group, 'log', this.#counted(group, respond), '', requester)
   }
 
   /** Counts the group against the memory budget until it has its response. */

@@ -4,13 +4,13 @@ import { pause } from '../base/clock.ts'
 import { CONSISTENCIES } from '../codec/client-messages.ts'
 import { assertBytes, assertNames, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
-import type { StateMachine } from '../execution/machine.ts'
+import type { RequestCheck, StateMachine } from '../execution/machine.ts'
 import { onlyResult } from '../execution/results.ts'
 import { isInMachine } from '../execution/user-code.ts'
 import type { WatchPoll } from '../execution/watch.ts'
 import { realClock } from './base/clock.ts'
 import { SILENT, warn } from './base/logger.ts'
-import type { Consistency, GroupResponse, Requests } from './base/requests.ts'
+import { type Consistency, type GroupResponse, notReadyRefusal, type Requests, refusalBy } from './base/requests.ts'
 import { CallQueue, type CallQueueOptions } from './call-queue.ts'
 
 export interface QueryOptions extends Abortable {
@@ -85,6 +85,22 @@ export class LocalCalls {
       return await this.#queue('reads').call(group, { signals, read: { consistency, token } })
     })
   }
+}
+
+/** Returns the entry for the requests from this process: the replica, behind the check of its machine if it has one. */
+export function localEntry(replica: Requests, check: RequestCheck | null): Pick<Requests, 'submit' | 'read'> {
+  if (check === null) return replica
+  const read: Requests['read'] = (group, mode, respond, min, requester) => {
+    try {
+      check(group)
+    } catch (error) {
+      const [refusal, { notReady }] = [refusalBy(error), replica]
+      // The cluster version decides which commands are valid, and a replica that is not ready may not know it yet.
+      return respond(notReady !== null && refusal.code === ErrorCode.badCommand ? notReadyRefusal(notReady) : refusal)
+    }
+    replica.read(group, mode, respond, min, requester)
+  }
+  return { read, submit: (group, respond, requester) => read(group, 'log', respond, '', requester) }
 }
 
 const NESTED =

@@ -4,7 +4,13 @@ import { MAX_REPLICAS } from '../../core/protocol/quorums.ts'
 import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import { assertNames } from '../execution/arguments.ts'
 import { instantiate } from '../execution/capabilities.ts'
-import type { MachineFactory, StateMachine } from '../execution/machine.ts'
+import {
+  type ChecksRequests,
+  type MachineFactory,
+  REQUEST_CHECK,
+  type RequestCheck,
+  type StateMachine,
+} from '../execution/machine.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
 import { availableMemory, defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../system/memory.ts'
 import type { TlsFiles } from '../tls/credentials.ts'
@@ -201,6 +207,8 @@ export interface ResolvedOptions
   readonly clientUrl: string
   /** The highest cluster version that this binary and its state machine support. */
   readonly known: ClusterVersion
+  /** Null if the machine accepts every request from this process. */
+  readonly requestCheck: RequestCheck | null
 }
 
 /** A timer with a longer delay fires immediately. */
@@ -339,6 +347,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     forwarding,
     ordered,
     known: knownWith(machine),
+    requestCheck: (machine as ChecksRequests)[REQUEST_CHECK]?.(cluster) ?? null,
     data: durability === 'fsync' ? (options.data as string) : null,
     logger: guardedLogger(options.logger),
     onFailure: options.onFailure ?? (options.logger === undefined ? warnOfFailure : () => {}),

@@ -1,6 +1,8 @@
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { including, NO_SIGNALS, type Signals } from '../base/abort.ts'
 import { type Clock, pause } from '../base/clock.ts'
+import { built } from '../execution/arguments.ts'
+import { encodeGroup } from '../execution/groups.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { isInUserCode } from '../execution/user-code.ts'
@@ -14,7 +16,14 @@ import { type Backup, type ChangeRequest, type Members, REQUESTS, type Requests,
 import type { Security } from './base/security.ts'
 import type { Disk } from './disk.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'
-import { askReplica, type Calls, LocalCalls, type ProposeOptions, type QueryOptions } from './local-calls.ts'
+import {
+  askReplica,
+  type Calls,
+  LocalCalls,
+  localEntry,
+  type ProposeOptions,
+  type QueryOptions,
+} from './local-calls.ts'
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
 import { ReplicaService } from './service.ts'
 import type { AnyMachine, IfWatchable } from './support.ts'
@@ -94,6 +103,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     this.#service = new ReplicaService(this.#runner, { ...options, security, server: server.kind })
     this[CALLS] = new LocalCalls({
       replica: this.#service,
+      entry: localEntry(this.#service, options.requestCheck),
       clock,
       requestTimeoutMs: options.requestTimeoutMs,
       isOrdered: options.ordered,
@@ -123,6 +133,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * Rejects with a `CommandError` whose outcome is `refused` (this attempt was not applied) or `unknown` (the command
    * may have been applied, or may still be). `session_expired` and `busy` from the session are `unknown`, because
    * another copy of the request may have been applied. A call from within a state machine is refused: `bad_command`.
+   * A `KeyValueStore` that is a shard refuses the keys of other shards with `wrong_shard`, in reads too.
    */
   propose(command: Uint8Array, options: ProposeOptions = NO_OPTIONS): Promise<Uint8Array> {
     return this[CALLS].propose(command, options, this[SIGNALS])
@@ -251,7 +262,11 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * while a peer's checkpoint is loaded and after {@link close}; another code if the command is invalid or writes.
    */
   readStale(command: Uint8Array): Uint8Array {
-    return this.#runner.requests.readStale(command)
+    const result = this.#runner.requests.readStale(command)
+    // The read comes first, because it refuses invalid arguments and calls from within a state machine.
+    const { requestCheck } = this.#options
+    if (requestCheck !== null) built(() => requestCheck(encodeGroup([command])))
+    return result
   }
 
   /**
@@ -259,7 +274,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * waits while the replica is not ready, and ends when it is closed.
    */
   watch(prefix: IfWatchable<Machine, string | Uint8Array>, options: WatchOptions = {}): Watch {
-    const ask = askReplica(this.#runner.requests, this.#clock)
+    const ask = askReplica(localEntry(this.#service, this.#options.requestCheck), this.#clock)
     return new Watch(prefix, options, (group, isOpen) => ask(group, () => isOpen() && this.#closing === null))
   }
 

@@ -1,6 +1,8 @@
 import type { Runtime } from '../../consensus/base/runtime.ts'
+import type { RequestCheck } from '../../consensus/execution/machine.ts'
 import { SILENT } from '../../consensus/node/base/logger.ts'
 import type { Requests } from '../../consensus/node/base/requests.ts'
+import { localEntry } from '../../consensus/node/local-calls.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { InProcessEnd, InProcessPort } from '../../store/base/in-process.ts'
 import { type Authenticator, ClientWebSockets } from './client-websockets.ts'
@@ -12,13 +14,16 @@ import { type Authenticator, ClientWebSockets } from './client-websockets.ts'
 export class InProcessServer implements InProcessPort<never> {
   readonly runtime: Runtime
   readonly #replica: Requests
+  readonly #entry: Authenticator['anonymous']
   /** Null until the first client connects, so that a replica without one has no work per turn. */
   #connections: ClientWebSockets | null = null
   readonly #closing = new AbortController()
 
-  constructor(replica: Requests, runtime: Runtime) {
+  /** @param check refuses requests that the state machine does not accept from this process */
+  constructor(replica: Requests, runtime: Runtime, check: RequestCheck | null) {
     this.runtime = runtime
     this.#replica = replica
+    this.#entry = localEntry(replica, check)
   }
 
   get closing(): AbortSignal {
@@ -58,21 +63,21 @@ export class InProcessServer implements InProcessPort<never> {
   }
 
   #start(): ClientWebSockets {
-    const connections = new ClientWebSockets(this.#replica, trusting(this.#replica), null, SILENT, this.runtime)
+    const connections = new ClientWebSockets(this.#replica, trusting(this.#entry), null, SILENT, this.runtime)
     this.#replica.onTurn(() => connections.flush())
     return connections
   }
 }
 
 /** Gives every client full access: code that holds the replica can propose any command anyway. */
-function trusting(replica: Requests): Authenticator {
+function trusting(entry: Authenticator['anonymous']): Authenticator {
   const noUsers = () => {
     throw new EpaxosError(ErrorCode.unauthorized, 'a client in the process of its replica has no user')
   }
   return {
     isOpen: true,
-    anonymous: replica,
-    administrator: replica,
+    anonymous: entry,
+    administrator: entry,
     computed: (result) => result,
     challenge: noUsers,
     prove: noUsers,

@@ -1,21 +1,24 @@
-import type {
-  Checksums,
-  CommandDescription,
-  Incremental,
-  IncrementalRestore,
-  IncrementalSnapshot,
-  KeyedHashing,
-  KeyspaceSupport,
-  MachineExpiries,
-  Maintenance,
-  Releasing,
-  Sizes,
-  StateMachine,
-  Timestamps,
-  Versioning,
-  Watchable,
+import {
+  type Checksums,
+  type CommandDescription,
+  type Incremental,
+  type IncrementalRestore,
+  type IncrementalSnapshot,
+  type KeyedHashing,
+  type KeyspaceSupport,
+  type MachineExpiries,
+  type Maintenance,
+  REQUEST_CHECK,
+  type Releasing,
+  type RequestCheck,
+  type Sizes,
+  type StateMachine,
+  type Timestamps,
+  type Versioning,
+  type Watchable,
 } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
+import { callMachine } from '../../consensus/execution/user-code.ts'
 import { readU16 } from '../../core/base/bytes.ts'
 import { hex } from '../../core/base/chunks.ts'
 import type { FootprintBuilder } from '../../core/engine/footprint.ts'
@@ -26,6 +29,7 @@ import { checkCommand, Seeds, stampCommand } from '../commands/operations.ts'
 import { undeliveredOf } from '../commands/streams/consumer-group.ts'
 import { Code, ITEM_HEADER_BYTES, isCall, isList } from '../encoding/commands.ts'
 import { databaseSizes } from '../encoding/databases.ts'
+import { ALL_SLOTS, covers, slotsOfCluster } from '../encoding/hash-slots.ts'
 import { declareKey } from '../encoding/namespaces.ts'
 import { readScript, TextForm } from '../encoding/script-command.ts'
 import { readCall, writeTime } from '../json/call.ts'
@@ -41,6 +45,7 @@ import type { ScriptTexts } from '../scripting/script-texts.ts'
 import type { Users } from '../users/users.ts'
 import { Applier } from './applier.ts'
 import { KeyExpiries } from './expiries.ts'
+import { checkOwnKeys } from './own-keys.ts'
 import { resultBytes, smallerBranchBytes } from './result-bytes.ts'
 import { captureState, readState, writeState } from './snapshot.ts'
 import { emptyState, keepOwnKeys, liveBytesOf, releaseKeys, replaceState, type StoreState } from './state.ts'
@@ -311,6 +316,14 @@ export class KeyValueMachine implements StateMachine {
   /** @internal */
   adoptBackup(cluster: string, source: string): void {
     keepOwnKeys(this.#state, cluster, source)
+  }
+
+  /** @internal A shard refuses the keys of other shards. Throws like {@link slotsOfCluster}. */
+  [REQUEST_CHECK](cluster: string): RequestCheck | null {
+    const own = slotsOfCluster(cluster)
+    const owner = (slot: number) => `the shard with slot ${slot}, not to ${cluster}`
+    if (covers(own, ALL_SLOTS)) return null
+    return (group) => callMachine('keys', () => checkOwnKeys(group, own, this.calls, owner))
   }
 
   releaseState(): Iterable<unknown> {

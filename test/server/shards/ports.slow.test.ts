@@ -1,16 +1,22 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
+import { Replica as ConsensusReplica } from '../../../src/consensus/node/replica.ts'
+import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
+import { Replica } from '../../../src/embedded/replica.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
 import { serveRedis } from '../../../src/server/redis/index.ts'
 import { ShardMap } from '../../../src/server/shards.ts'
+import { getCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { cacheCommand } from '../../../src/store/encoding/script-command.ts'
 import { ask, cleanUp, startRedis, startRedisCluster } from '../../cli/migrate/redis-servers.ts'
 import { runCli } from '../../support/cli.ts'
+import { freePorts } from '../../support/ports.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { requiring } from '../../support/requirements.ts'
-import { rejects } from '../../support/throws.ts'
+import { rejects, throws } from '../../support/throws.ts'
+import { until } from '../../support/until.ts'
 import { converse } from '../redis/compatibility/conversation.ts'
 import { LocalClient } from '../redis/local-client.ts'
 import type { RealRedis } from '../redis/real-redis.ts'
@@ -65,6 +71,89 @@ test('HTTP, the CLI and the client library refuse a key of another shard, and na
   }
 })
 
+test('a replica and a client in its process refuse a key of another shard', async () => {
+  const refusal = ['wrong_shard', /slot 15495.* not to shop.slots-0-8191/] as const
+  const [{ replica }, client] = [low, await connect(low.replica)]
+  try {
+    const calls: Promise<unknown>[] = [replica, replica.withSignal(new AbortController().signal), client].flatMap(
+      (store) => [
+        store.put('a', '1'),
+        store.get('a'),
+        store.get('a', { consistency: 'stale' }),
+        store.delete('a'),
+        store.transaction({ if: [{ key: 'c', absent: true }], then: [], else: [{ put: 'a', value: '1' }] }),
+      ],
+    )
+    calls.push(replica.call('touch', 'a'), client.call('touch', 'a'), client.hash('a').set({ f: 'v' }))
+    calls.push(replica.propose(putCommand('a', '1'), { session: 'own', first: 1, acknowledged: 0 }))
+    await Promise.all([client.put('b', '1'), ...calls.map((call) => rejects(call, refusal))])
+    throws(() => replica.readStale(getCommand('a')), refusal)
+    await replica.propose(putCommand('c', '1'), { session: 'own', first: 1, acknowledged: 0 })
+    assert.equal((await client.keys()).keys, ['b', 'c'])
+    // A prefix is not a key: a watch covers the shard, whatever the slot of its prefix.
+    await replica.put('a{b}', '1', { ttlMs: 60_000 })
+    for (const store of [replica, client]) {
+      const changes = store.watch('a', { present: true })[Symbol.asyncIterator]()
+      assert.is((await changes.next()).value?.key, 'a{b}')
+      await changes.return()
+    }
+    await client.expire('a{b}', 1)
+    await until(async () => (await say(low, 'dbsize')) === ':2', 'the key to expire')
+  } finally {
+    await client.close()
+  }
+})
+
+test('only the shard with slot 0 grants a lock to a client in its process', async () => {
+  const [first, second] = [await connect(low.replica), await connect(high.replica)]
+  const refusal = ['wrong_shard', /locks and elections belong to the shard with slot 0/] as const
+  try {
+    const lease = await first.lock('printer')
+    await rejects(second.lock('printer'), refusal)
+    await rejects(second.elect('printer'), refusal)
+    await rejects(second.leaders('printer').next(), refusal)
+    await rejects(high.replica.watch('locks/').batches().next(), refusal)
+    await lease.release()
+  } finally {
+    await Promise.all([first.close(), second.close()])
+  }
+})
+
+test('a shard without ports refuses keys too, and a state machine that is not the store refuses none', async () => {
+  const ports = await freePorts(3)
+  const optionsFor = (at: number) =>
+    ({ id: 0, peers: [`127.0.0.1:${ports[at]}`], cluster: 'shop.slots-0-8191', durability: 'memory' }) as const
+  const inner = new KeyValueStore()
+  const wrapper = {
+    footprint: inner.footprint.bind(inner),
+    apply: inner.apply.bind(inner),
+    snapshot: inner.snapshot.bind(inner),
+    restore: inner.restore.bind(inner),
+    keyspace: inner.keyspace,
+  }
+  const patient = { requestTimeoutMs: 30_000 }
+  const replicas = await Promise.all([
+    ConsensusReplica.open({ ...optionsFor(0), ...patient, machine: new KeyValueStore(), ordered: true }),
+    Replica.open({ ...optionsFor(1), ...patient, machine: wrapper }),
+    Replica.create({ ...optionsFor(2), requestTimeoutMs: 20, machine: new KeyValueStore() }),
+  ])
+  const [ordered, custom, unstarted] = replicas
+  try {
+    await ordered.ready()
+    const put = (key: string, value: string) => ordered.propose(putCommand(key, value))
+    await Promise.all([put('b', 'first'), rejects(put('a', 'second'), 'wrong_shard'), put('b', 'third')])
+    assert.match(Buffer.from(await ordered.query(getCommand('b'))).toString(), /third$/)
+    await custom.propose(putCommand('a', '1'))
+    // A command may be valid at a cluster version that the replica does not know yet, so the call must wait.
+    await rejects(unstarted.propose(Uint8Array.of(0x7e)), 'not_ready')
+    await rejects(unstarted.put('a', '1'), 'wrong_shard')
+    const misnamed = { ...optionsFor(2), cluster: 'shop.slots-8192-16384', machine: new KeyValueStore() }
+    await rejects(Replica.create(misnamed), ['configuration', /invalid hash slots/])
+  } finally {
+    await Promise.all(replicas.map((replica) => replica.close()))
+  }
+})
+
 test('only the shard with slot 0 has locks and elections', async () => {
   const [first, second] = [await connect([low.url]), await connect([high.url])]
   const refusal = ['wrong_shard', new RegExp(`locks and elections .*:${low.redisPort}`)] as const
@@ -113,7 +202,10 @@ test('an import merges shards, and reads a cluster with a single entry at the gi
     await say(low, 'rpush b 1')
     await say(high, 'select 3', 'hset a f 1')
     assert.match(await copy(low.redisPort, tunnel.port), /^2 keys +copied\n/)
-    assert.match(await copy(tunnel.port, high.redisPort), /^1 keys +equal\n/)
+    assert.match(
+      await copy(tunnel.port, high.redisPort),
+      /^1 keys +equal\n/,
+    )
   } finally {
     await merged.close()
     await tunnel.close()
