@@ -51,6 +51,11 @@ export class ShardMap {
     return new ShardMap(all, own)
   }
 
+  /** The entries as {@link parse} accepts them, ascending by slot. */
+  get entries(): string[] {
+    return this.all.map((shard) => `${slotsText(shard)}=${formatAddress(shard)}`)
+  }
+
   ownerOf(slot: number): Shard {
     return this.all.find((shard) => hasSlot(shard, slot)) as Shard
   }

@@ -87,8 +87,10 @@ export async function fetchStatus(target: Target): Promise<Status> {
   return jsonOf(target, response) as Status
 }
 
-/** The status of one replica, or the reason why it is unavailable. */
-export type Report = Status | { readonly id: number; readonly client: string; readonly error: string }
+/** The status of one replica, or the reason why it is unavailable. A replica of version 0.3.0 omits `shards`. */
+export type Report =
+  | (Status & { readonly shards?: readonly string[] })
+  | { readonly id: number; readonly client: string; readonly error: string }
 
 type Column = readonly [title: string, of: (status: Status) => string]
 
@@ -122,7 +124,8 @@ function statusTable(reports: readonly Report[]): string {
     return [id, tooWide > 0 ? shortUrl(client, Math.max(widest - tooWide, MIN_CLIENT_COLUMNS)) : client, ...rest]
   })
   const limits = new Set(known.flatMap(limitOf))
-  return `${[...aligned(narrow), ...secretsOf(reports), ...reports.flatMap(reasonsOf), ...limits].join('\n')}\n`
+  const notes = [...secretsOf(reports), ...reports.flatMap(reasonsOf), ...shardWarnings(reports), ...limits]
+  return `${[...aligned(narrow), ...notes].join('\n')}\n`
 }
 
 /** Shows which secrets the replicas have loaded from their files: in one line only if every member has the same. */
@@ -132,6 +135,15 @@ function secretsOf(reports: readonly Report[]): string[] {
   const isAll = reports.every((report) => 'replicas' in report && report.replicas.length === reports.length)
   if (isAll && new Set(lists).size === 1) return [`secrets of all members: ${lists[0]}`]
   return reports.map(({ id }, i) => `${nameOf(id)}  secrets: ${lists[i] || 'unknown'}`)
+}
+
+/** Shows every reported shard map if they differ. The majority may have the wrong one, as in a rolling change. */
+function shardWarnings(reports: readonly Report[]): string[] {
+  const maps = reports.flatMap((report) => ('shards' in report ? { id: report.id, map: report.shards.join() } : []))
+  if (new Set(maps.map(({ map }) => map)).size <= 1) return []
+  return maps.map(
+    ({ id, map }) => `${nameOf(id)}  warning: the members differ in --redis-shards; it has ${map || 'none'}`,
+  )
 }
 
 /** Cuts a URL before its port, which may be all that distinguishes it from the others. */

@@ -7,6 +7,7 @@ import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { Role } from '../../store/encoding/roles.ts'
 import { localUsers } from '../../store/requests.ts'
 import { type Accounts, Principal } from '../auth/accounts.ts'
+import type { ShardMap } from '../shards.ts'
 import { type Access, handleCors } from './access.ts'
 import { browseKey } from './browse-route.ts'
 import { callCollection } from './collection-routes.ts'
@@ -57,6 +58,7 @@ const HEALTH_CHECKS: readonly string[] = ['livez', 'readyz', 'metrics']
 /** The parts of the client port that the routes use. */
 interface ClientPort {
   readonly replica: Requests
+  readonly shards: ShardMap | null
   readonly accounts: Accounts
   readonly access: Access
   readonly diagnostics: Diagnostics
@@ -166,7 +168,8 @@ export class Routes {
     if (target.name === 'livez') return reply.json({ live: true })
     if (target.name === 'page') return this.#port.diagnostics.page(reply)
     if (target.name === 'events') return this.#events(call)
-    if (target.name === 'status') return reply.json(this.#replica.status())
+    if (target.name === 'status')
+      return reply.json({ ...this.#replica.status(), shards: this.#port.shards?.entries ?? [] })
     if (target.name === 'metrics') return void this.#metrics(reply)
     if (target.name === 'members' && method !== 'post') return reply.json(this.#replica.members())
     const { notReady } = this.#replica

@@ -145,6 +145,7 @@ const CLOSE_MS = 200
 /** Node's own parser reads plain HTTP; `ws` takes over the requests for the clients' WebSocket. */
 class ClientPort {
   readonly replica: Requests
+  readonly shards: ShardMap | null
   readonly accounts: Accounts
   readonly access: Access
   readonly diagnostics: Diagnostics
@@ -175,7 +176,8 @@ class ClientPort {
     this.replica = replica
     this.logger = logger
     this.isPrepared = isPrepared
-    this.accounts = new Accounts(replica, secret, logger, ShardMap.parse(replica.quickStatus().cluster, options.shards))
+    this.shards = ShardMap.parse(replica.quickStatus().cluster, options.shards)
+    this.accounts = new Accounts(replica, secret, logger, this.shards)
     this.access = new Access(replica, this.accounts, host, allowedOrigins, openPaths)
     this.diagnostics = new Diagnostics(replica)
     this.#webSockets = new ClientWebSockets(replica, this.accounts, secret, logger)

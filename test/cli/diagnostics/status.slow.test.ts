@@ -1,3 +1,4 @@
+import { createServer as createHttpServer } from 'node:http'
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -30,9 +31,14 @@ test('reports a replica of another cluster at an advertised address', async () =
   }
 })
 
+/** A fake replica, and the shard map of its port. */
+type Fake = FakeRequests & { shards?: readonly string[] }
+
 /** Serves fake replicas, and runs `epaxos status` at the first one. */
-async function runStatus(fakes: readonly FakeRequests[], ...args: string[]): ReturnType<typeof runCli> {
-  const servers = await Promise.all(fakes.map((fake) => serveClients(fake, { host: '127.0.0.1', port: 0 })))
+async function runStatus(fakes: readonly Fake[], ...args: string[]): ReturnType<typeof runCli> {
+  const servers = await Promise.all(
+    fakes.map((fake) => serveClients(fake, { host: '127.0.0.1', port: 0, shards: fake.shards ?? [] })),
+  )
   const urls = servers.map(({ port }) => `http://127.0.0.1:${port}`)
   for (const fake of fakes) {
     const urlOf = (id: number) => urls[fakes.findIndex((other) => other.id === id)] ?? ''
@@ -45,7 +51,7 @@ async function runStatus(fakes: readonly FakeRequests[], ...args: string[]): Ret
   }
 }
 
-async function statusOf(fakes: readonly FakeRequests[], ...args: string[]): Promise<string> {
+async function statusOf(fakes: readonly Fake[], ...args: string[]): Promise<string> {
   const { code, stdout, stderr } = await runStatus(fakes, ...args)
   assert.equal([code, stderr], [0, ''])
   return stdout
@@ -130,6 +136,33 @@ test('--check fails unless every member responds, is ready and sees all others',
   ] as const) {
     const { code, stderr } = await runStatus(fakes, '--check')
     assert.equal([code, stderr], [1, `epaxos: status: check failed: ${why}\n`])
+  }
+})
+
+test('it warns if the shard maps differ, but not of a member that reports none, and --check passes', async () => {
+  const [right, wrong] = [
+    ['0-8191=a:1', '8192-16383=b:1'],
+    ['0-8191=a:1', '8192-16383=c:1'],
+  ]
+  // A member on 0.3.0 serves the status of its replica, without a map.
+  const older = createHttpServer((_, response) => response.end(JSON.stringify(fakeOf(2, 0, [0, 1, 2]).status())))
+  const olderMember = fakeMember(2, `http://127.0.0.1:${await portOf(older)}`)
+  const warningsOf = async (cluster: string, ...maps: string[][]) => {
+    const fakes = maps.map((shards, id) => {
+      const fake = fakeOf(id, 0, [])
+      fake.enter(0, [fakeMember(0), fakeMember(1), olderMember])
+      const status = fake.quickStatus.bind(fake)
+      return Object.assign(fake, { shards, quickStatus: () => ({ ...status(), cluster }) })
+    })
+    return lines(await statusOf(fakes, '--check')).slice(4)
+  }
+  const warning = (id: number, map: string) => `${id}  warning: the members differ in --redis-shards; it has ${map}`
+  try {
+    assert.equal(await warningsOf('shop.slots-0-8191', right, right.toReversed()), [])
+    assert.equal(await warningsOf('shop.slots-0-8191', right, wrong), [warning(0, `${right}`), warning(1, `${wrong}`)])
+    assert.equal(await warningsOf('shop', [], ['0-16383=a:1']), [warning(0, 'none'), warning(1, '0-16383=a:1')])
+  } finally {
+    older.close()
   }
 })
 

@@ -217,7 +217,7 @@ test('the status keeps its fields', async () => {
     'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,' +
     'fullForwarding,id,journalBytes,journalFileBytes,journalWriteMs,memory,' +
     'oldestUncommittedMs,ready,reason,replayMs,replicas,' +
-    'rollovers,roundTripMs,secrets,server,stateHash,time,version,warnings'
+    'rollovers,roundTripMs,secrets,server,shards,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))
   for (const count of [...Object.values(counts), ...Object.values(sessions)]) assert.type(count, 'number')
 })
