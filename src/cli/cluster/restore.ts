@@ -40,9 +40,12 @@ async function restoreMember(options: Omit<RestoreBackupOptions, 'machine' | 'pr
   const { file, data, id, replicas, cluster } = options
   const machine = new KeyValueStore()
   const { about, digest } = await restoreBackup({ ...options, machine, progress: progressOf('restore') })
+  const kept = machine.databases.reduce((sum, { keys }) => sum + keys, 0)
+  const split = ['keys', `${kept} kept, ${machine.skippedKeys} skipped: they belong to other shards`] as const
   const rows = [
     ['restored', `${data}: replica ${id} of ${replicas} of cluster ${cluster}`],
     ['from', `${file}, taken ${about.takenAt} from cluster ${about.cluster}`],
+    ...(machine.skippedKeys === 0 ? [] : [split]),
     ['digest', `${digest} (must be the same on every member of the new cluster)`],
     ['locks', 'fencing tokens continue from the backup: see `epaxos raise-tokens --help`'],
   ] as const

@@ -21,6 +21,7 @@ const OUTCOMES = {
   removed: 'deleted from the target',
   extra: 'only in the target; --delete removes them',
   failed: 'refused',
+  skipped: 'skipped: they belong to other shards',
 } as const
 type Outcome = keyof typeof OUTCOMES
 
@@ -69,8 +70,13 @@ export class Migration {
     const [isInSource] = await Promise.all([this.#source.select(number), this.#target.select(number)])
     await this.#removeDrafts()
     const shards = isInSource ? this.#source.shards.map(({ server }) => server.ask) : []
+    const isWanted = (key: Buffer) => {
+      const isOwn = this.#target.owns(key)
+      if (!isOwn && !isDraft(key)) this.#count(keyText(number, key), 'skipped')
+      return isOwn
+    }
     for (const shard of shards) {
-      for await (const keys of scanBySize([shard, this.#target.read], this.#signal, this.#target.owns)) {
+      for await (const keys of scanBySize([shard, this.#target.read], this.#signal, isWanted)) {
         await this.#each(number, keys, (key) => copyKey(shard, this.#target, key, this.#options.replace))
       }
     }

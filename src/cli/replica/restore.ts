@@ -25,7 +25,7 @@ export async function restoreAtBootstrap(file: string, given: ReplicaOptions, lo
   logger.info({ file }, 'restoring a backup')
   const machine = new KeyValueStore()
   const { about, digest } = await restoreBackup({ file, data, id, replicas: peers.length, cluster, journal, machine })
-  logger.info({ file, takenAt: about.takenAt, digest }, 'backup restored')
+  logger.info({ file, takenAt: about.takenAt, digest, skippedKeys: machine.skippedKeys }, 'backup restored')
 }
 
 /** A member that joined later has no origin, so it is refused too: its cluster may come from any backup. */

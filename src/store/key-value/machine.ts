@@ -87,6 +87,8 @@ export class KeyValueMachine implements StateMachine {
   readonly texts: ScriptTexts
   /** @internal */
   readonly profiler: Profiler = new Profiler()
+  /** @internal The number of keys that {@link adoptBackup} has left to other shards. */
+  skippedKeys = 0
   readonly #makeKeyspace: () => Keyspace
   readonly #state: StoreState
   readonly #applier: Applier
@@ -315,7 +317,7 @@ export class KeyValueMachine implements StateMachine {
 
   /** @internal */
   adoptBackup(cluster: string, source: string): void {
-    keepOwnKeys(this.#state, cluster, source)
+    this.skippedKeys = keepOwnKeys(this.#state, cluster, source)
   }
 
   /** @internal A shard refuses the keys of other shards. Throws like {@link slotsOfCluster}. */

@@ -41,16 +41,17 @@ export function releaseKeys({ keyspace, reserved }: StoreState): Iterable<void> 
 }
 
 /**
- * Reduces the state of a backup of the cluster `source` to the keys of the shard `cluster`. Throws an `EpaxosError`
- * with code `configuration` if the backup lacks some of its hash slots.
+ * Reduces the state of a backup of the cluster `source` to the keys of the shard `cluster`, and counts the removed keys
+ * that are not reserved. Throws an `EpaxosError` with code `configuration` if the backup lacks some of its hash slots.
  */
-export function keepOwnKeys(state: StoreState, cluster: string, source: string): void {
+export function keepOwnKeys(state: StoreState, cluster: string, source: string): number {
   const [own, present] = [slotsOfCluster(cluster), slotsOfCluster(source)]
   if (!covers(present, own)) {
     const what = `the backup of cluster ${source} has only the hash slots ${slotsText(present)}`
     throw new EpaxosError(ErrorCode.configuration, `${what}, but cluster ${cluster} would own ${slotsText(own)}`)
   }
-  if (covers(own, present)) return
+  if (covers(own, present)) return 0
+  const before = state.keyspace.size
   for (const keyspace of [state.keyspace, state.reserved]) {
     const { records } = keyspace
     // Removing a key moves no other record.
@@ -59,6 +60,7 @@ export function keepOwnKeys(state: StoreState, cluster: string, source: string):
       if (!hasSlot(own, storedSlotOf(key))) keyspace.remove(key, 0, key.length)
     }
   }
+  return before - state.keyspace.size
 }
 
 export function liveBytesOf({ keyspace, reserved, users, texts }: StoreState): number {

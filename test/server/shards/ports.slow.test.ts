@@ -204,7 +204,7 @@ test('an import merges shards, and reads a cluster with a single entry at the gi
     assert.match(await copy(low.redisPort, tunnel.port), /^2 keys +copied\n/)
     assert.match(
       await copy(tunnel.port, high.redisPort),
-      /^1 keys +equal\n/,
+      /^1 keys +equal\n1 keys +skipped: they belong to other shards\n/,
     )
   } finally {
     await merged.close()
@@ -254,7 +254,8 @@ withRedis('a Redis Cluster of three primaries is imported into two shards, and e
   for (const shard of [low, high]) {
     const { code, stdout } = await runCli(['import', source, '--to', urlOf(shard.redisPort), '--delete'])
     const size = Number((await say(shard, 'dbsize')).slice(1))
-    assert.equal([code, stdout.replace(/ +/g, ' ')], [0, `${size} keys copied\n`])
+    const skipped = `${500 - size} keys skipped: they belong to other shards\n`
+    assert.equal([code, stdout.replace(/ +/g, ' ')], [0, `${size} keys copied\n${skipped}`])
     total += size
   }
   assert.is(total, 500)

@@ -95,13 +95,18 @@ requiring(test, ...languageOf(QUEUES).requirements)(
       watcher.close()
       assert.ok(existsSync(join(data, 'restoring')), 'the restore was interrupted')
       await assertNoStart(data, flagsFor(8191), /restore/)
-      for (const range of HALVES) assert.is((await runCli(restore(range))).code, 0)
+      const isLow = (key: string) => hashSlotOf(Buffer.from(key)) < 8192
+      for (const range of HALVES) {
+        const { code, stdout } = await runCli(restore(range))
+        const kept = keys.filter((key) => isLow(key) === (range === HALVES[0])).length
+        assert.is(code, 0)
+        assert.match(stdout, ` ${kept} kept, ${keys.length - kept} skipped: they belong to other shards\n`)
+      }
       await assertNoStart(data, flagsFor(8000), /belongs to cluster shop.slots-0-8191/)
       await assertNoStart(data, flagsFor(8191).slice(0, 2), /must have an entry for 0-8191/)
 
       const [low, high] = await openShards(HALVES, { folder })
       try {
-        const isLow = (key: string) => hashSlotOf(Buffer.from(key)) < 8192
         assert.ok(`${await keysOf(low)}` === `${keys.filter(isLow)}`, 'the keys of the first shard')
         assert.ok(`${await keysOf(high)}` === `${keys.filter((key) => !isLow(key))}`, 'the keys of the second shard')
         assert.equal(await runQueues('work', high), ['{a} 0 50', '{b} 0 50'])
