@@ -16,6 +16,10 @@ const MAX_IDLE_PAUSE_MS = 5000
 const REFUSED_PAUSE_MS = 60_000
 /** The minimum time before each attempt to return to the first URL. */
 const FAILBACK_MS = 10_000
+/** Leaving the first URL within this time of a failback is a relapse, which multiplies the time before the next one. */
+const RELAPSE_MS = 60_000
+const RELAPSE_FACTOR = 4
+const MAX_FAILBACK_MS = 300_000
 
 /** Errors of the first connection that are more informative than `unreachable`. */
 const SPECIFIC_ERRORS: readonly ErrorCode[] = ['unauthorized', 'configuration', 'foreign_cluster', 'not_ready']
@@ -63,6 +67,10 @@ export class Failover {
   #closed = false
   #wake: () => void = () => {}
   #failback: Timer | undefined
+  /** The minimum time from a failover to the first attempt to fail back. */
+  #failbackMs = FAILBACK_MS
+  /** When `current` was connected, and whether that was a failback. */
+  #since = { ms: 0, isFailback: false }
   /** {@link Connection.otherMachine} of the latest connection. */
   otherMachine = false
   lastError: EpaxosError | null = null
@@ -134,6 +142,9 @@ export class Failover {
     this.#failback?.cancel()
     this.current = null
     this.#putLast(url)
+    if (url !== this.#urls.all[0]) return
+    if (this.#platform.now() - this.#since.ms >= RELAPSE_MS) this.#failbackMs = FAILBACK_MS
+    else if (this.#since.isFailback) this.#failbackMs = Math.min(RELAPSE_FACTOR * this.#failbackMs, MAX_FAILBACK_MS)
   }
 
   #putLast(url: string): void {
@@ -181,8 +192,9 @@ export class Failover {
     return connection
   }
 
-  #use(connection: Connection): void {
+  #use(connection: Connection, isFailback = false): void {
     this.current = connection
+    this.#since = { ms: this.#platform.now(), isFailback }
     this.clusterId = connection.clusterId
     this.otherMachine = connection.otherMachine
     connection.onUrls = () => {
@@ -197,7 +209,7 @@ export class Failover {
       this.#dial()
     }
     connection.onUrls()
-    this.#scheduleFailback(connection)
+    this.#scheduleFailback(connection, this.#failbackMs)
   }
 
   /** The delay is random, so that the clients of a restarted replica do not all return at once. */
@@ -219,7 +231,7 @@ export class Failover {
         }
         this.#retire(from)
         this.#order = this.#urls.all
-        this.#use(connection)
+        this.#use(connection, true)
         this.#handlers.up()
       })
     } catch (error) {

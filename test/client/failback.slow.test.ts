@@ -18,6 +18,8 @@ class Clients {
   /** The times of all attempts to connect to the first site. */
   readonly attemptsMs: number[] = []
   hasJitter = false
+  /** Whether the path to the first site stalls at the first large message of each connection. */
+  dropsLarge = false
   readonly #sockets = new Map<Socket, number>()
   readonly #sites: Sites['sites']
 
@@ -38,6 +40,12 @@ class Clients {
       if (id === 0 && this.error !== null) throw new EpaxosError(this.error, 'refused by the test')
       const socket = await (this.#sites[id] as Site).platform().openSocket(url, null, () => {})
       this.#sockets.set(socket, id)
+      const { send } = socket
+      let isStalled = false
+      socket.send = (bytes) => {
+        isStalled ||= id === 0 && this.dropsLarge && bytes.length > 1400
+        if (!isStalled) send(bytes)
+      }
       socket.terminate = () => {
         this.#sockets.delete(socket)
         socket.close()
@@ -154,6 +162,45 @@ test('rejected credentials delay the next attempt', () =>
     clients.disconnect()
     await sleep(3 * RETURN_MS)
     assert.equal([clients.at, clients.attemptsMs.length], [[1], 2])
+    await db.close()
+  }))
+
+test('each relapse quadruples the wait up to a bound, and a healthy minute resets it', () =>
+  withSites(
+    async ({ sites, sleep }) => {
+      const clients = new Clients(sites)
+      const { attemptsMs } = clients
+      const db = await clients.connect()
+      clients.dropsLarge = true
+      while (attemptsMs.length < 5) await Promise.all([db.put('key', 'x'.repeat(2000)), sleep(2000)])
+      // Each interval includes the few seconds until the next write has stalled.
+      const waitsMs = attemptsMs.slice(1).map((ms, i) => Math.floor((ms - (attemptsMs[i] as number)) / 10_000) * 10_000)
+      assert.equal(waitsMs, [10_000, 40_000, 160_000, 300_000])
+
+      clients.dropsLarge = false
+      while (clients.at.join() !== '0') await sleep(1000)
+      await sleep(60_000)
+      clients.disconnect()
+      await sleep(RETURN_MS)
+      assert.equal(clients.at, [0])
+      await db.close()
+    },
+    { maxMs: 1_000_000 },
+  ))
+
+test('a restart soon after a return delays only the first attempt', () =>
+  withSites(async ({ sites, sleep }) => {
+    const clients = new Clients(sites)
+    const db = await clients.connect()
+    clients.disconnect()
+    await sleep(RETURN_MS)
+    clients.error = ErrorCode.unreachable
+    clients.disconnect()
+    await sleep(4 * RETURN_MS)
+    assert.equal([clients.at, clients.attemptsMs.length], [[1], 3])
+    clients.error = null
+    await sleep(RETURN_MS)
+    assert.equal(clients.at, [0])
     await db.close()
   }))
 
