@@ -9,6 +9,7 @@ const test = suite('a volume that is too small for the data')
 
 /** The data take 1.25 MiB, and the limit of a small volume is 1 MiB. */
 const SMALL_MIB = 8
+const LARGE_MIB = 128
 
 async function filled(members: number): Promise<VolumeCluster> {
   const cluster = new VolumeCluster(Array(members).fill(16), 20_000)
@@ -81,7 +82,7 @@ test('a member that has no space for a checkpoint is told to grow, and then catc
 
 for (const [remedy, apply] of Object.entries<(learner: SimulatedReplica, member: SimulatedReplica) => void>({
   'its volume is enlarged': ({ directory }) => directory.space.resize(12 * MIB),
-  'its limit is explicit': ({ runner }) => runner?.shared.memoryLimit.setOwn(MIB),
+  'its explicit limit holds the data': ({ runner }) => runner?.shared.memoryLimit.setOwn(1.5 * MIB),
   'the cluster has no higher limit': (_, { runner }) => runner?.shared.memoryLimit.setOwn(MIB),
 })) {
   test(`a learner is refused until ${remedy}`, async () => {
@@ -94,6 +95,18 @@ for (const [remedy, apply] of Object.entries<(learner: SimulatedReplica, member:
     assert.is(await settled(world, zero.change({ kind: 'add', address })), null)
   })
 }
+
+test('a learner whose explicit limit is below the data is refused, whatever its volume', async () => {
+  const cluster = await filled(3)
+  const [{ world }, zero] = [cluster, cluster.replica(0)]
+  for (const volumeMib of [SMALL_MIB, LARGE_MIB]) {
+    const { address, runner } = await learnerOn(cluster, volumeMib)
+    runner?.shared.memoryLimit.setOwn(MIB)
+    assert.is(await settled(world, zero.change({ kind: 'add', address })), 'bad_change')
+    assert.is(await settled(world, zero.change({ kind: 'replace', id: 2, address }, true)), 'bad_change')
+  }
+  assert.ok(await addsKey(cluster, 0))
+})
 
 test('a learner behind a slow link is given up before it stops the writes of its sender', async () => {
   const cluster = await filled(3)

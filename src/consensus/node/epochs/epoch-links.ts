@@ -34,7 +34,7 @@ export interface EpochLinksOptions extends Pick<EpochRunnerOptions, 'startNonce'
   readonly reconfiguration: Reconfiguration
   readonly upgrade: Upgrade
   readonly listeners: Listeners
-  readonly memoryLimit: { readonly defaultBytes: number | undefined }
+  readonly memoryLimit: { readonly ownBytes: number }
 }
 
 /**
@@ -94,7 +94,7 @@ export class EpochLinks {
     const current = leaving?.handshakeState ?? member?.handshakes.handshakeState
     if (current !== undefined) return current
     const start = { number: 1, nonce: this.#options.startNonce }
-    const memoryLimit = this.#options.memoryLimit.defaultBytes
+    const memoryLimit = this.#options.memoryLimit.ownBytes
     return { start, earlier: new Uint8Array(0), journal: 0, clusterId: null, bootstrapped: false, memoryLimit }
   }
 

@@ -87,10 +87,10 @@ export class MemoryLimit implements TurnPart {
     return this.#bytes
   }
 
-  /** The limit that follows from the memory and the disk of this replica now; undefined if the operator has set one. */
-  get defaultBytes(): number | undefined {
+  /** The limit of this replica: the explicit one, or else the one that follows from its memory and its disk now. */
+  get ownBytes(): number {
     this.#deriveOwn()
-    return this.#source === 'configuration' ? undefined : this.#ownBytes
+    return this.#ownBytes
   }
 
   /** The bytes left below the limit: negative above it, and infinite if the machine does not report its size. */
@@ -130,7 +130,7 @@ export class MemoryLimit implements TurnPart {
     const liveBytes = this.#machine.sizes?.liveBytes ?? 0
     if (limitBytes >= Math.min(liveBytes, this.#bytes)) return
     const what = `the replica at ${address} has a memory limit of ${limitBytes} bytes, but the data take ${liveBytes}`
-    const remedy = 'give it enough memory and a volume of eight times the data, or start it with --memory-limit-bytes'
+    const remedy = 'give it enough memory, a volume of eight times the data, and no lower --memory-limit-bytes'
     throw new EpaxosError(ErrorCode.badChange, `${what}: ${remedy}`)
   }
 
