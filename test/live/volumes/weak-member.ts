@@ -1,4 +1,4 @@
-/** Member 2 has a slow link or too small a volume. Members 0 and 1 must keep accepting writes. */
+/** Member 2 has a slow link or too small a volume. Members 0 and 1 must keep serving their clients. */
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { Client } from '../../server/redis/compatibility/conversation.ts'
@@ -95,6 +95,36 @@ export async function isUndersized(cluster: SmallCluster): Promise<void> {
   assert.is(await client.ask(`config set maxmemory ${setting.volumeBytes}`), '+OK')
   client.close()
   await cluster.assertHolds('a')
+}
+
+/** The volume is too small for two checkpoints, and the quorum needs its member. Writes stop before it is full. */
+export async function isNeeded(cluster: SmallCluster): Promise<void> {
+  const { live, setting } = cluster
+  const small = cluster.volumes[2] as Volume
+  await cluster.setLimit(setting.volumeBytes)
+  cluster.keys = Math.ceil((0.3 * setting.volumeBytes) / setting.valueBytes)
+  await cluster.writeAll('a')
+  await live.stop(2)
+  live.start(2)
+  await until('it is undersized', async () => /disk is too small/.test((await live.status(0)).warnings.join()))
+  await live.stop(1)
+  let writes = 0
+  for (let refusals = 0; refusals < 100; await pause(refusals > 0 ? 100 : 5)) {
+    if ((await cluster.attempt(writes % cluster.keys, 'a', 0)) !== '') refusals++
+    else [writes, refusals] = [writes + 1, 0]
+    assert.ok(writes < 10 * cluster.keys, 'the writes stop')
+  }
+  console.log(`${writes} overwrites left ${small.freeBytes >> 20} MiB free; refusals:`, cluster.refusals)
+  for (const id of [0, 2]) assert.is((await fetch(`${live.url(id)}/kv/0`)).status, 200)
+
+  live.start(1)
+  await until('the member is back', () => live.isReady(1))
+  const client = new Client(live.redisPort(0))
+  await until('FLUSHALL', async () => (await client.ask('flushall')) === '+OK')
+  client.close()
+  await live.allReady()
+  await until('the volume recovers', async () => small.freeBytes > setting.volumeBytes / 2)
+  assert.is(await cluster.attempt(0, 'b', 2), '')
 }
 
 async function refusesLearner({ live, setting }: SmallCluster): Promise<void> {

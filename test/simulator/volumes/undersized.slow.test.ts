@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { deleteCommand, putCommand } from '../../../src/store/encoding/commands.ts'
+import { deleteCommand, getCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { settled } from '../../epochs/steps.ts'
 import { suite } from '../../support/suite.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
@@ -56,6 +56,79 @@ test('it does not fill up while the quorum needs its member', async () => {
   cluster.replica(1).start()
   await cluster.run(1000)
   assert.ok(await cluster.write(0, large))
+})
+
+/** The data take 3 MiB, so that a volume of {@link SMALL_MIB} or less never has space for another checkpoint. */
+async function outgrown(volumesMib: readonly number[]): Promise<VolumeCluster> {
+  const cluster = new VolumeCluster(Array(volumesMib.length).fill(LARGE_MIB), 40_000)
+  await cluster.fill(3 * MIB)
+  const taken = cluster.world.replicas.map(({ runner }) => runner?.member.checkpointer?.take())
+  for (const reader of await settled(cluster.world, Promise.all(taken))) reader?.close()
+  for (const [id, mib] of volumesMib.entries()) if (mib !== LARGE_MIB) cluster.restartOn(id, mib)
+  await cluster.run(2000)
+  return cluster
+}
+
+/** This many overwrites take 8 MB, which is more than a small volume has free. */
+const MANY = 200
+
+/** Resolves with the members that refuse even a deletion, which is too small to be throttled. */
+async function refusing(cluster: VolumeCluster): Promise<number[]> {
+  const ids: number[] = []
+  for (const { id } of cluster.world.running) if (!(await cluster.write(id, deleteCommand('key 0')))) ids.push(id)
+  return ids
+}
+
+for (const [title, volumesMib, remedy] of [
+  ['a dead member returns', [LARGE_MIB, LARGE_MIB, SMALL_MIB], 'returns'],
+  ['a dead member is replaced', [LARGE_MIB, LARGE_MIB, SMALL_MIB], 'replaced'],
+  ['two dead members return', [LARGE_MIB, LARGE_MIB, SMALL_MIB, SMALL_MIB, LARGE_MIB], 'returns'],
+] as const) {
+  test(`overwrites stop before a needed volume is full, reads go on, and it recovers after ${title}`, async () => {
+    const cluster = await outgrown(volumesMib)
+    for (const id of [1, 4]) cluster.world.replicas[id]?.crash()
+    const up = cluster.world.running.map(({ id }) => id)
+    await cluster.overwrite([0], MANY)
+    for (const id of up) assert.ok(await cluster.write(id, getCommand('key 0')), `member ${id} serves reads`)
+    assert.equal(await refusing(cluster), up)
+
+    if (remedy === 'returns') cluster.replica(1).start()
+    else {
+      const { address } = await learnerOn(cluster, LARGE_MIB)
+      assert.is(await settled(cluster.world, cluster.replica(0).change({ kind: 'replace', id: 1, address })), null)
+    }
+    cluster.world.replicas[4]?.start()
+    await cluster.run(8000)
+    for (let key = 0; key < cluster.keys; key++) assert.ok(await cluster.write(0, deleteCommand(`key ${key}`)))
+    await cluster.run(3000)
+    assert.equal(await refusing(cluster), [])
+  })
+}
+
+test('two needed members do not keep each other refusing after their volumes are enlarged', async () => {
+  const cluster = await outgrown([LARGE_MIB, LARGE_MIB, LARGE_MIB, SMALL_MIB, SMALL_MIB])
+  for (const id of [1, 2]) cluster.replica(id).crash()
+  await cluster.overwrite([0, 3, 4], MANY)
+  assert.equal(await refusing(cluster), [0, 3, 4])
+  for (const id of [3, 4]) cluster.replica(id).directory.space.resize(2 * SMALL_MIB * MIB)
+  await cluster.run(5000)
+  assert.equal(await refusing(cluster), [])
+})
+
+test('the smaller of two such volumes stops no writes while the larger completes the quorum', async () => {
+  const cluster = await outgrown([LARGE_MIB, LARGE_MIB, LARGE_MIB, SMALL_MIB, 20])
+  cluster.replica(1).crash()
+  cluster.startLoad([0, 2], 300)
+  await cluster.run(20_000)
+  assert.equal([...cluster.filled], [3])
+})
+
+test('it stops no writes while a healthy member is late', async () => {
+  const cluster = await outgrown([LARGE_MIB, LARGE_MIB, SMALL_MIB])
+  cluster.bandwidths.set(1, 300)
+  // These overwrites exceed a quarter of the small volume, and leave it space to vote.
+  assert.is(await cluster.overwrite([0], 80), 80)
+  assert.equal(cluster.replica(0).runner?.member.checkpointer?.share.late, [1])
 })
 
 test('a majority of such volumes binds the cluster, whose data can be deleted', async () => {

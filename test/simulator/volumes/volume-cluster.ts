@@ -87,6 +87,19 @@ export class VolumeCluster {
     }
   }
 
+  /** Tries this many overwrites, 50 ms apart, at these members in turn. Resolves with the number that were applied. */
+  async overwrite(ids: readonly number[], count: number): Promise<number> {
+    let applied = 0
+    for (let key = 0; key < count; key++) {
+      this.#submit(ids[key % ids.length] as number, this.#put(key % this.keys), (isApplied) => {
+        if (isApplied) applied++
+      })
+      await this.run(50)
+    }
+    await this.run(1000)
+    return applied
+  }
+
   /**
    * Overwrites the data at these members, and adds and deletes small keys there. The run fails if a member applies no
    * write of one of these three kinds for longer than {@link MAX_GAP_MS}.

@@ -1,4 +1,4 @@
-import type { MemberInfo, Membership } from '../../../core/protocol/membership.ts'
+import type { Membership } from '../../../core/protocol/membership.ts'
 import type { Shares } from '../../../core/protocol/messages.ts'
 
 /** The shares of a replica whose memory and disk are not limited. */
@@ -30,10 +30,9 @@ export class ClusterShares implements Shares {
     return Math.min(this.own.journalMib || Number.POSITIVE_INFINITY, this.#peerJournalMib)
   }
 
-  /** The smallest share of the journal among this replica and these members. */
-  journalMibOf(members: readonly MemberInfo[]): number {
-    const all = [this.own, ...members.map(({ id }) => this.#peers.get(id))]
-    return Math.min(...all.map((shares) => shares?.journalMib || Number.POSITIVE_INFINITY))
+  /** The share of the journal of one member. That of this replica stands in for a peer that has not reported one. */
+  journalMibOf(id: number): number {
+    return (this.#peers.get(id) ?? this.own).journalMib || Number.POSITIVE_INFINITY
   }
 
   /** The memory for the backlog: the conflict index, and the outcomes of executed instances. */

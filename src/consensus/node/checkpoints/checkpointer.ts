@@ -189,7 +189,8 @@ export class Checkpointer implements TurnPart {
 
   get metrics(): Pick<Metrics, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes' | 'journalFull'> {
     const counts = { checkpoints: this.#taken, checkpointFailures: this.#failures }
-    return { ...counts, checkpointBytes: this.#lastBytes, journalFull: Number(this.#options.writeLimits.isJournalFull) }
+    const { isJournalFull, isNeededPeerFull } = this.#options.writeLimits
+    return { ...counts, checkpointBytes: this.#lastBytes, journalFull: Number(isJournalFull || isNeededPeerFull) }
   }
 
   /**

@@ -1,5 +1,6 @@
 import type { Vector } from '../../../core/engine/engine.ts'
 import type { MemberInfo } from '../../../core/protocol/membership.ts'
+import { Refuses } from '../../../core/protocol/messages.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { PartOptions } from '../base/turn-part.ts'
@@ -18,7 +19,7 @@ export interface JournalShareOptions extends Pick<PartOptions, 'core' | 'identit
   readonly journal: Journal
   readonly shares: Pick<ClusterShares, 'journalMib' | 'journalMibOf'>
   readonly memoryLimit: { readonly undersized: readonly number[] }
-  readonly writeLimits: { isJournalFull: boolean; journalCreditBytes: number }
+  readonly writeLimits: { isJournalFull: boolean; isNeededPeerFull: boolean; journalCreditBytes: number }
   /** False if the operator has disabled rollovers. */
   readonly mayRollOver: boolean
   /** Returns the lowest journal value that a learner still needs; infinity if there is none. */
@@ -34,6 +35,9 @@ export interface JournalShareOptions extends Pick<PartOptions, 'core' | 'identit
  *
  * While a majority is healthy, only the shares of its members throttle or stop writes. The other members are protected
  * by a rollover, after which they journal nothing until they have fetched a checkpoint.
+ *
+ * An undersized member may have no space for a checkpoint, and then cannot trim its journal when the others do. While
+ * no majority is up without it, its share is therefore not raised, and its refusal of writes applies to all members.
  */
 export class JournalShare {
   /** The rows of the late members. Few instances may be many bytes, so their number does not show that. */
@@ -42,6 +46,8 @@ export class JournalShare {
   readonly #options: JournalShareOptions
   #sample: { readonly executed: Vector; readonly ms: number } = { executed: [], ms: Number.NEGATIVE_INFINITY }
   #polledMs = 0
+  /** The smallest share among the undersized members that the quorum needs. */
+  #neededBytes = Number.POSITIVE_INFINITY
 
   constructor(options: JournalShareOptions) {
     this.#options = options
@@ -49,7 +55,7 @@ export class JournalShare {
 
   /** The smallest share among all members, in bytes. */
   smallestBytes(checkpointBytes: number): number {
-    return bytesOf(this.#options.shares.journalMib, checkpointBytes)
+    return this.#bytesOf(this.#options.shares.journalMib, checkpointBytes)
   }
 
   /** Called after each trim, so that the share of a member counts again only when its backlog is gone. */
@@ -72,15 +78,18 @@ export class JournalShare {
     const [creditBytes, passedMs] = [writeLimits.journalCreditBytes, nowMs - this.#polledMs]
     this.#polledMs = nowMs
     writeLimits.journalCreditBytes = Number.POSITIVE_INFINITY
-    writeLimits.isJournalFull = this.isThrottled = false
+    writeLimits.isJournalFull = writeLimits.isNeededPeerFull = this.isThrottled = false
+    this.#neededBytes = Number.POSITIVE_INFINITY
+    if (memoryLimit.undersized.length > 0) this.#protectNeeded()
     if (journal.bytes <= THROTTLED * this.smallestBytes(checkpointBytes)) return false
 
     const { members } = identity.members
-    const up = members.filter((_, row) => row === core.id || core.peers.alive(row))
+    const up = this.#up
     const current = up.filter((member) => !this.late.includes(members.indexOf(member)))
     const healthy = current.filter(({ id }) => !memoryLimit.undersized.includes(id))
     const isMajority = healthy.length >= core.quorums.slow
-    const shareOf = (some: readonly MemberInfo[]) => bytesOf(shares.journalMibOf(some), checkpointBytes)
+    const shareOf = (some: readonly MemberInfo[]) =>
+      this.#bytesOf(Math.min(...[identity, ...some].map(({ id }) => shares.journalMibOf(id))), checkpointBytes)
     const maxBytes = shareOf(isMajority ? healthy : up)
     writeLimits.isJournalFull = journal.bytes > maxBytes
 
@@ -93,9 +102,28 @@ export class JournalShare {
     if (owesTooMuch || learnerBytes > OVERDUE * maxBytes) this.#options.onOverdue()
     return journal.bytes > THROTTLED * maxBytes
   }
-}
 
-/** A state that exceeds its own share of the disk raises that of the journal. */
-function bytesOf(shareMib: number, checkpointBytes: number): number {
-  return Math.max(shareMib * 2 ** 20, 1.5 * checkpointBytes)
+  get #up(): MemberInfo[] {
+    const { core, identity } = this.#options
+    return identity.members.members.filter((_, row) => row === core.id || core.peers.alive(row))
+  }
+
+  /** Applies the shares and the refusals of the largest undersized members that complete a quorum. */
+  #protectNeeded(): void {
+    const { core, identity, shares, memoryLimit, writeLimits } = this.#options
+    const up = this.#up
+    const small = up.filter(({ id }) => memoryLimit.undersized.includes(id))
+    small.sort((one, other) => shares.journalMibOf(other.id) - shares.journalMibOf(one.id))
+    const missing = core.quorums.slow - (up.length - small.length)
+    for (const member of small.slice(0, Math.max(missing, 0))) {
+      const row = identity.members.members.indexOf(member)
+      this.#neededBytes = shares.journalMibOf(member.id) * 2 ** 20
+      if (row !== core.id && core.refuses(row) === Refuses.writes) writeLimits.isNeededPeerFull = true
+    }
+  }
+
+  /** A state that exceeds its own share of the disk raises that of the journal, unless that endangers the quorum. */
+  #bytesOf(shareMib: number, checkpointBytes: number): number {
+    return Math.min(Math.max(shareMib * 2 ** 20, 1.5 * checkpointBytes), this.#neededBytes)
+  }
 }

@@ -192,16 +192,16 @@ export class MemoryLimit implements TurnPart {
     const { replicas, slow } = this.#quorums
     this.undersized = replicas - exceeded.length >= slow ? exceeded : []
     const isUp = (id: number) => id === this.#id || this.#nowMs - (this.#heardMs.get(id) as number) < SILENCE_MS
-    const areNeeded = all.filter(([id]) => isUp(id) && !exceeded.includes(id)).length < slow
+    const missing = slow - all.filter(([id]) => isUp(id) && !exceeded.includes(id)).length
+    const small = disks.filter(({ id }) => isUp(id) && exceeded.includes(id))
+    const needed = small.sort((one, other) => other.bytes - one.bytes).slice(0, Math.max(missing, 0))
     const isUndersized = this.undersized.includes(this.#id)
     if (isUndersized && !this.isUndersized)
       this.#logger.warn({ liveBytes, diskBytes: this.#diskBytes }, UNDERSIZED.text)
     this.isUndersized = isUndersized
     const { bytes, ...setBy } = [
       ...disks.filter(({ id }) => !this.undersized.includes(id)),
-      ...disks
-        .filter(({ id }) => areNeeded && isUp(id))
-        .map((one) => ({ ...one, bytes: Math.floor(STRETCH * one.bytes) })),
+      ...needed.map((one) => ({ ...one, bytes: Math.floor(STRETCH * one.bytes) })),
       ...all.map(([id, { memoryLimit: bytes }]) => ({ id, bytes, disk: false })),
     ].reduce((smallest, limit) => (limit.bytes < smallest.bytes ? limit : smallest))
     this.setBy = setBy

@@ -23,6 +23,11 @@ export class WriteLimits {
   onlyReads = false
   /** While the journal exceeds its share of the smallest disk among the healthy members, writes must wait. */
   isJournalFull = false
+  /**
+   * Writes must also wait while an undersized peer that the quorum needs refuses them. Heartbeats do not report this as
+   * a refusal, or two such members would keep each other refusing.
+   */
+  isNeededPeerFull = false
   /** Finite while a backlog nearly fills that share. A group of any size is accepted while some is left. */
   journalCreditBytes = Number.POSITIVE_INFINITY
   /**
@@ -61,7 +66,7 @@ export class WriteLimits {
         throw new EpaxosError(ErrorCode.readOnly, 'the cluster is read-only since its final backup')
       }
       if (this.onlyReads) throw new EpaxosError(ErrorCode.diskFull, NEARLY_FULL)
-      if (this.isJournalFull) throw new EpaxosError(ErrorCode.busy, JOURNAL_FULL)
+      if (this.isJournalFull || this.isNeededPeerFull) throw new EpaxosError(ErrorCode.busy, JOURNAL_FULL)
     }
     const lacksCredit = bytes > SMALL_BYTES && this.journalCreditBytes <= 0
     if (lacksCredit || bytes > this.maxWriteBytes.backlog || bytes > this.maxWriteBytes.memory) {
