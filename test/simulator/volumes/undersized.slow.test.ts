@@ -123,6 +123,17 @@ test('the smaller of two such volumes stops no writes while the larger completes
   assert.equal([...cluster.filled], [3])
 })
 
+test('of two equal volumes, one that refuses writes stops nobody while the other completes the quorum', async () => {
+  for (const id of [3, 4]) {
+    const cluster = await filled(5)
+    for (const small of [3, 4]) cluster.restartOn(small, SMALL_MIB)
+    cluster.replica(1).crash()
+    cluster.replica(id).directory.space.leave(0.8 * MIB)
+    await cluster.run(8000)
+    assert.equal(await refusing(cluster), [id])
+  }
+})
+
 test('it stops no writes while a healthy member is late', async () => {
   const cluster = await outgrown([LARGE_MIB, LARGE_MIB, SMALL_MIB])
   cluster.bandwidths.set(1, 300)

@@ -108,18 +108,20 @@ export class JournalShare {
     return identity.members.members.filter((_, row) => row === core.id || core.peers.alive(row))
   }
 
-  /** Applies the shares and the refusals of the largest undersized members that complete a quorum. */
+  /** Applies the shares and the refusals of the undersized members that complete a quorum. */
   #protectNeeded(): void {
     const { core, identity, shares, memoryLimit, writeLimits } = this.#options
     const up = this.#up
-    const small = up.filter(({ id }) => memoryLimit.undersized.includes(id))
-    small.sort((one, other) => shares.journalMibOf(other.id) - shares.journalMibOf(one.id))
-    const missing = core.quorums.slow - (up.length - small.length)
-    for (const member of small.slice(0, Math.max(missing, 0))) {
+    const small = up.flatMap((member) => {
       const row = identity.members.members.indexOf(member)
-      this.#neededBytes = shares.journalMibOf(member.id) * 2 ** 20
-      if (row !== core.id && core.refuses(row) === Refuses.writes) writeLimits.isNeededPeerFull = true
-    }
+      const refuses = row !== core.id && core.refuses(row) === Refuses.writes
+      return memoryLimit.undersized.includes(member.id) ? { refuses, mib: shares.journalMibOf(member.id) } : []
+    })
+    // The quorum prefers those that accept writes, and then the largest.
+    small.sort((one, other) => Number(one.refuses) - Number(other.refuses) || other.mib - one.mib)
+    const needed = small.slice(0, Math.max(core.quorums.slow - (up.length - small.length), 0))
+    this.#neededBytes = Math.min(...needed.map(({ mib }) => mib)) * 2 ** 20
+    writeLimits.isNeededPeerFull = needed.some(({ refuses }) => refuses)
   }
 
   /** A state that exceeds its own share of the disk raises that of the journal, unless that endangers the quorum. */

@@ -10,6 +10,8 @@ export const NEARLY_FULL = 'the disk is nearly full: writes are refused'
 
 export const JOURNAL_FULL = 'the journal fills its share of the disk: writes wait for a checkpoint or a catch-up'
 
+const NEEDED_PEER_FULL = 'the quorum needs a member that refuses writes, and whose disk is too small for the data'
+
 /** Groups up to this size need no {@link WriteLimits.journalCreditBytes}. */
 const SMALL_BYTES = 4 << 10
 
@@ -66,7 +68,8 @@ export class WriteLimits {
         throw new EpaxosError(ErrorCode.readOnly, 'the cluster is read-only since its final backup')
       }
       if (this.onlyReads) throw new EpaxosError(ErrorCode.diskFull, NEARLY_FULL)
-      if (this.isJournalFull || this.isNeededPeerFull) throw new EpaxosError(ErrorCode.busy, JOURNAL_FULL)
+      if (this.isNeededPeerFull) throw new EpaxosError(ErrorCode.busy, NEEDED_PEER_FULL)
+      if (this.isJournalFull) throw new EpaxosError(ErrorCode.busy, JOURNAL_FULL)
     }
     const lacksCredit = bytes > SMALL_BYTES && this.journalCreditBytes <= 0
     if (lacksCredit || bytes > this.maxWriteBytes.backlog || bytes > this.maxWriteBytes.memory) {
