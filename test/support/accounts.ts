@@ -11,8 +11,10 @@ export function openAccounts({ id, shared, member }: EpochRunner): string[] {
   const budget = shared.memoryBudget
   const { budgetUsedBytes, budgetWaiting } = budget.metrics
   const { runningWork, waitingBytes } = member.proposals.load
-  const [uploadBytes, grantedBytes] = [budget.uploads.bytes + budget.pipelines.bytes, member.grants.reservedBytes]
-  return Object.entries({ budgetUsedBytes, budgetWaiting, uploadBytes, grantedBytes, runningWork, waitingBytes })
+  const [uploadBytes, grantedBytes] = [budget.uploads.bytes, member.grants.reservedBytes]
+  const { heavyWork } = budget.scheduler
+  const all = { budgetUsedBytes, budgetWaiting, uploadBytes, grantedBytes, heavyWork, runningWork, waitingBytes }
+  return Object.entries(all)
     .filter(([, amount]) => amount !== 0)
     .map(([name, amount]) => `${name} of replica ${id}: ${amount}`)
 }

@@ -118,6 +118,9 @@ export interface GroupReports {
   /** The net change of `Sizes.liveBytes`. */
   readonly growths: readonly number[]
   readonly halts: ReadonlyMap<number, Halt>
+  /** What `Budget` has counted beyond the size of the commands, and the number of commands that caused any of it. */
+  readonly works: readonly number[]
+  readonly counts: readonly number[]
   /** See `ResultWriter.profiles`. */
   readonly profiles: readonly (readonly unknown[] | null)[]
 }

@@ -174,7 +174,16 @@ export class BatchExecution {
   #completed = 0
   /** The resource of which the last write needed more than it can ever get; null if it did not. */
   #exceeded: Resource | null = null
-  readonly #reports = { growths: [] as number[], halts: new Map<number, Halt>(), profiles: [] as (unknown[] | null)[] }
+  /** The work of the group beyond the size of its commands, and the number of commands that had any. */
+  #groupWork = 0
+  #worked = 0
+  readonly #reports = {
+    growths: [] as number[],
+    halts: new Map<number, Halt>(),
+    profiles: [] as (unknown[] | null)[],
+    works: [] as number[],
+    counts: [] as number[],
+  }
   /** The index of the current group in the batch. */
   #groupIndex = 0
   /** Receives results that no client is waiting for. */
@@ -236,6 +245,9 @@ export class BatchExecution {
         this.#work = commandEnd - commandStart
         const resultBytes = this.#execute()
         if (this.#halt === null) this.#completed++
+        const work = this.#work + resultBytes - (commandEnd - commandStart)
+        this.#groupWork += work
+        if (work > 0) this.#worked++
         budget.spend(this.#work + resultBytes)
         this.#unmaintainedWork += COMMAND_WORK + this.#work
       } else {
@@ -266,7 +278,7 @@ export class BatchExecution {
     this.#account.beginGroup(group.readAllowance(), this.#machine.sizes?.liveBytes ?? 0)
     const { stream } = this.#account.total
     this.#halt = stream === undefined ? null : enterStream(this.#sessions, group, stream)
-    this.#completed = 0
+    this.#completed = this.#groupWork = this.#worked = 0
     this.#defersReads = false
     this.#lastWrite = null
     this.#results?.beginGroup(this.#account.maxResultBytes)
@@ -315,6 +327,8 @@ export class BatchExecution {
     const index = this.#groupIndex++
     this.#reports.growths[index] = this.#account.growthAt(this.#machine.sizes?.liveBytes ?? 0)
     this.#reports.profiles[index] = results.profiles
+    this.#reports.works[index] = this.#groupWork
+    this.#reports.counts[index] = this.#worked
     const halt = this.#defersReads ? LARGE_READ : this.#halt
     if (halt !== null) this.#reports.halts.set(index, halt)
   }

@@ -37,6 +37,7 @@ export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind]
 export const GROUP_HEADER_BYTES = 28
 
 export const GROUP_KIND_AT = 4
+export const GROUP_COUNT_AT = 8
 
 /**
  * The largest group that a client may send: half the largest batch (see the codec), so that any group fits into a

@@ -197,7 +197,7 @@ export const METRICS = {
   memoryFull: gauge('epaxos_memory_full', 'Whether writes that add data are refused at the memory limit (1 or 0).'),
   budgetUsedBytes: gauge('epaxos_budget_used_bytes', 'Memory held or reserved for clients: requests and replies.'),
   budgetLimitBytes: gauge('epaxos_budget_limit_bytes', 'Memory budget for the clients of all ports together.'),
-  budgetWaiting: gauge('epaxos_budget_waiting', 'Requests and replies that wait for room in the memory budget.'),
+  budgetWaiting: gauge('epaxos_budget_waiting', 'Requests and replies that wait for their turn, or for memory.'),
   budgetWaits: counter('epaxos_budget_waits_total', 'Times that a request or reply waited for the memory budget.'),
   budgetDisconnections: counter(
     'epaxos_budget_disconnections_total',

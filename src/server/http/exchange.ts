@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
+import { GIVE_UP_MS, MAX_DEFERRED_MS, OVERDUE } from '../../consensus/node/flow/scheduler.ts'
 import { type CallError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
 import { BadRequest, MAX_HEADER_BYTES } from './request.ts'
@@ -41,6 +42,12 @@ const LINGER_BYTES = 8 << 20
 /** The memory of the objects of a request and its response, without its headers. */
 const REQUEST_BYTES = 4 << 10
 
+/** The work of parsing a request and responding to it, as the scheduler counts it: about 0.1 ms. */
+const REQUEST_WORK = 12 << 10
+
+/** The paths that need no turn, unless they are pipelined. */
+const MONITORING = /^\/(livez|readyz|metrics|status)\b/
+
 /** The memory of a buffer or a string, without its contents. */
 const OBJECT_BYTES = 128
 
@@ -70,6 +77,9 @@ export class HttpConnection {
   #running: HttpReply | null = null
   #failure: BadRequest | null = null
   #ended = false
+  /** Whether an open request had to wait for its turn, and when input was last read, in ms of `performance.now`. */
+  #hasWaited = false
+  #readMs = 0
   /** True until the client has sent an authorized request. */
   isUnauthenticated = true
 
@@ -87,6 +97,12 @@ export class HttpConnection {
     socket.once('close', () => {
       this.closeAfterResponse()
       this.account.close()
+    })
+    // The client may have written elsewhere since it gave up, so the requests that have waited must not run.
+    socket.on('end', () => {
+      if (!this.#hasWaited || performance.now() - this.#readMs < GIVE_UP_MS) return
+      if (this.#awaitsTurn) this.#cutOff()
+      else this.closeAfterResponse()
     })
     // Node resumes the socket after each request that it has parsed.
     socket.on('resume', () => this.#mustPause && socket.pause())
@@ -111,10 +127,15 @@ export class HttpConnection {
     return this.#waiting.length >= MAX_WAITING || (this.#failure !== null && !this.#ended)
   }
 
+  get #awaitsTurn(): boolean {
+    return this.account.share.onTurn !== null
+  }
+
   /** Whether the running request waits for its body or for its response to be read, or is an endless stream. */
   get #awaitsClient(): boolean {
     const running = this.#running
-    if (running === null || running.response.closed) return this.#waiting.length === 0
+    if (running === null) return true
+    if (this.#awaitsTurn) return false
     return !running.open || !(running.request.complete || this.account.isWaiting)
   }
 
@@ -122,6 +143,7 @@ export class HttpConnection {
     // Node retains even an ignored request, until the connection closes.
     reply.hold(headBytes(reply.request))
     if (this.ended) return
+    this.#readMs = performance.now()
     reply.request.on('error', () => {})
     reply.response.on('error', () => {})
     if (this.#running === null) return this.#run(reply)
@@ -161,8 +183,7 @@ export class HttpConnection {
   /** Discards all input after an outage, and closes the connection. A running request still gets a response. */
   hangUp(): void {
     const running = this.#running
-    // A request that has its response still counts as running while the next one waits for its turn.
-    if (running === null || running.response.closed) return this.#cutOff()
+    if (running === null || this.#awaitsTurn) return this.#cutOff()
     this.closeAfterResponse()
     running.response.shouldKeepAlive = false
     running.response.once('close', () => this.#socket.destroySoon())
@@ -184,22 +205,35 @@ export class HttpConnection {
     reply.response.once('close', () => {
       reply.end()
       reply.holdOnly(0)
-      if (this.#waiting.length === 0) this.#next()
-      else this.budget.scheduler.add(() => this.#next())
+      this.account.share.cancel()
+      this.#next()
     })
-    this.#serve(reply)
+    // A turn serves one request. The next one is enough to show that the connection is not light.
+    const requests = Math.min(1 + this.#waiting.length, 2)
+    if (requests === 1 && MONITORING.test(reply.request.url ?? '')) return this.#serve(reply)
+    const askedMs = performance.now()
+    const onTurn = () => {
+      if (performance.now() - askedMs > MAX_DEFERRED_MS) reply.refuse(ErrorCode.busy, OVERDUE)
+      else if (reply.open) this.#serve(reply)
+    }
+    if (this.account.share.ask(requests * REQUEST_WORK, onTurn, requests) > 0) return this.#serve(reply)
+    this.#hasWaited = true
   }
 
   #next(): void {
     this.#running = null
     const next = this.#waiting.shift()
+    this.#hasWaited &&= next !== undefined
     this.#resume()
     if (next !== undefined) this.#run(next)
     else if (this.#failure !== null && !this.#ended) this.#end(this.#failure)
   }
 
   #resume(): void {
-    if (!this.#mustPause && this.#socket.isPaused()) this.#socket.resume()
+    if (this.#mustPause || !this.#socket.isPaused()) return
+    // A half-close that the pause has hidden must not be taken for a late one.
+    this.#readMs = performance.now()
+    this.#socket.resume()
   }
 
   #end({ status, code, message }: BadRequest): void {

@@ -19,6 +19,7 @@ import type { Logger } from '../../consensus/node/base/logger.ts'
 import type { GroupResponse, Requests } from '../../consensus/node/base/requests.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
 import { less } from '../../consensus/node/flow/miscounts.ts'
+import { MAX_DEFERRED_MS, OVERDUE } from '../../consensus/node/flow/scheduler.ts'
 import { acceptedSecrets, type Secrets } from '../../consensus/tls/secrets.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -57,13 +58,6 @@ const SEND_BELOW_BYTES = 64 << 10
 
 /** An idle client is pinged first; its connection is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
-
-/** One message of up to this size per read of a socket needs no turn, so that small clients pass a crowd. */
-const SMALL_MESSAGE_BYTES = 512
-
-/** Requests that have waited longer for their turn are refused: a paused socket hides whether its client has left. */
-const MAX_DEFERRED_MS = 2000
-const OVERDUE = 'the request has waited too long for its turn'
 
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
@@ -115,13 +109,11 @@ class ClientConnection {
   unsentBytes = 0
   /** The memory of an incomplete message, and the room that is reserved for its next chunks. */
   inputBytes = 0
-  /** The messages that wait for a later iteration of the event loop, and their memory. They pause the socket. */
+  /** The messages that wait for a turn, and their memory. They pause the socket. */
   deferred: { readonly bytes: Uint8Array; readonly sinceMs: number }[] = []
   deferredBytes = 0
   /** The bytes in the socket's own buffer, when they were last counted. */
   bufferedBytes = 0
-  /** Whether a small message has passed since the socket was last read. */
-  hasPassed = false
   readonly account: Account
 
   constructor(socket: ClientSocket, principal: Principal, budget: MemoryBudget, disconnect: () => void) {
@@ -237,7 +229,6 @@ export class ClientWebSockets {
   #onChunk(connection: ClientConnection, partialBytes: number, declaredBytes: number): void {
     const { account } = connection
     const { isSpent, smallBytes } = this.#replica.budget
-    connection.hasPassed = false
     // Releasing part of an incomplete message would cost the client its turn to overdraw the budget.
     connection.inputBytes = partialBytes === 0 ? 0 : Math.max(connection.inputBytes, partialBytes)
     connection.count()
@@ -262,34 +253,37 @@ export class ClientWebSockets {
     // The requests of the message count instead.
     connection.inputBytes = 0
     if (!binary) return this.#drop(connection, 'invalid WebSocket message: must be binary, got text')
-    const { scheduler, smallBytes } = this.#replica.budget
-    if (bytes.length > smallBytes) connection.account.uploaded()
-    const passes = bytes.length <= SMALL_MESSAGE_BYTES && !connection.hasPassed
-    connection.hasPassed = true
-    if (connection.deferred.length === 0 && (passes || scheduler.isOpen)) return this.#handle(connection, bytes)
-    const message = { bytes: bytes.slice(), sinceMs: this.#runtime.now() }
-    if (connection.deferred.push(message) === 1) scheduler.add(() => this.#handleDeferred(connection))
+    if (bytes.length > this.#replica.budget.smallBytes) connection.account.uploaded()
+    const needsTurn = connection.stage === 'admitted'
+    if (connection.deferred.length === 0 && (!needsTurn || this.#hasTurn(connection, bytes)))
+      return this.#handle(connection, bytes)
+    connection.deferred.push({ bytes: bytes.slice(), sinceMs: this.#runtime.now() })
     connection.deferredBytes += bytes.length + BUFFER_OVERHEAD_BYTES
     connection.socket?.pause?.()
     connection.count()
   }
 
-  /** Handles one message, and lets the next one wait for another turn. */
+  /** Returns whether the next message may be handled now. If not, it must be deferred. */
+  #hasTurn(connection: ClientConnection, { length }: Uint8Array): boolean {
+    return connection.account.share.ask(length, () => this.#handleDeferred(connection)) > 0
+  }
+
+  /** Handles the deferred message whose turn it is, and the later ones until one must wait. */
   #handleDeferred(connection: ClientConnection): void {
-    const message = connection.deferred.shift()
-    if (message === undefined) return
-    const { bytes, sinceMs } = message
-    connection.deferredBytes -= bytes.length + BUFFER_OVERHEAD_BYTES
-    if (connection.deferred.length > 0) this.#replica.budget.scheduler.add(() => this.#handleDeferred(connection))
-    connection.count()
-    // A refusal is cheap only for a small message.
-    const isOverdue = bytes.length <= this.#replica.budget.smallBytes && this.#runtime.now() - sinceMs > MAX_DEFERRED_MS
-    this.#handle(connection, bytes, isOverdue)
+    const { smallBytes } = this.#replica.budget
+    for (let message = connection.deferred.shift(); message !== undefined; ) {
+      const { bytes, sinceMs } = message
+      connection.deferredBytes -= bytes.length + BUFFER_OVERHEAD_BYTES
+      connection.count()
+      // A refusal is cheap only for a small message.
+      this.#handle(connection, bytes, bytes.length <= smallBytes && this.#runtime.now() - sinceMs > MAX_DEFERRED_MS)
+      const [next] = connection.deferred
+      message = next !== undefined && this.#hasTurn(connection, next.bytes) ? connection.deferred.shift() : undefined
+    }
     connection.resume()
   }
 
   #handle(connection: ClientConnection, bytes: Uint8Array, isOverdue = false): void {
-    const startMs = this.#runtime.now()
     try {
       decodeFromClient(bytes, (message) => this.#onClientMessage(connection, message, isOverdue))
     } catch (error) {
@@ -298,7 +292,6 @@ export class ClientWebSockets {
     }
     // Flushes immediate responses: refusals and most stale reads. The others are sent at the end of their turn.
     this.flush()
-    this.#replica.budget.scheduler.spend(this.#runtime.now() - startMs)
   }
 
   #onClientMessage(connection: ClientConnection, message: FromClient, isOverdue: boolean): void {

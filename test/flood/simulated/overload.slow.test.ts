@@ -147,9 +147,15 @@ test('a request that has waited too long for its turn is refused, and the librar
     const client = await site.library()
     const key = 'k'.repeat(600)
     await client.increment(key)
-    for (let i = 0; i < 150; i++) site.runner.shared.memoryBudget.scheduler.add(() => site.process.works(20))
-    const crowd = new SimulatedCrowd(site, { ...LARGE, port: 'websocket', request: 'put', size: 1000, connections: 1 })
-    assert.is(await client.increment(key), 2)
+    const budget = site.runner.shared.memoryBudget
+    for (let i = 0; i < 150; i++) {
+      const { share } = budget.open()
+      if (share.ask(MIB, () => site.process.works(20)) > 0) site.process.works(20)
+    }
+    const plan = { ...LARGE, port: 'websocket', request: 'put', size: 30_000, connections: 1 } as const
+    const crowd = new SimulatedCrowd(site, plan)
+    const counts = await Promise.all(Array.from({ length: 50 }, () => client.increment(key)))
+    assert.is(Math.max(...counts), 51)
     await sleep(2000)
     assert.equal([crowd.errors, crowd.successes > 0], [1, true])
     crowd.close()

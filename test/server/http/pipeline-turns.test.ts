@@ -1,8 +1,8 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { type AddressInfo, connect } from 'node:net'
+import { type AddressInfo, connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
-import { setImmediate as turn } from 'node:timers/promises'
+import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { ErrorCode } from '../../../src/core/base/errors.ts'
 import { HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
@@ -13,10 +13,10 @@ import { until } from '../../support/until.ts'
 
 const test = suite('pipelined HTTP requests')
 
-const REQUESTS = 20
+const REQUESTS = 200
 const GET = 'GET / HTTP/1.1\r\nHost: localhost\r\n\r\n'
 
-test('a pipeline that is refused at once does not run in one iteration of the event loop', async () => {
+test('a pipeline that is refused at once gets one slice of an iteration of the event loop', async () => {
   let [served, servedInFirstIteration] = [0, 0]
   const refuse = (reply: HttpReply) => {
     if (served++ === 0) setImmediate(() => (servedInFirstIteration = served))
@@ -33,7 +33,7 @@ test('a pipeline that is refused at once does not run in one iteration of the ev
   try {
     socket.write(GET.repeat(REQUESTS))
     await until(() => served === REQUESTS && servedInFirstIteration > 0, 'all responses')
-    assert.is(servedInFirstIteration, 1)
+    assert.ok(servedInFirstIteration <= 50, `${servedInFirstIteration} requests`)
   } finally {
     socket.destroy()
     await once(server.close(), 'close')
@@ -71,5 +71,43 @@ for (const [kind, start, statuses] of [
     }
   })
 }
+
+/** Sends requests on a connection that is taken for heavy. Returns its response, and how many requests were served. */
+async function afterWait(request: string, wait: (socket: Socket) => Promise<unknown>): Promise<[string, number]> {
+  const { budget } = new FakeRequests(0)
+  budget.scheduler.newcomerWork = 1 << 20
+  budget.scheduler.ask = (share, onTurn) => {
+    share.onTurn = onTurn
+    return 0
+  }
+  let served = 0
+  let connection: HttpConnection | undefined
+  const serve = (reply: HttpReply) => ++served > 0 && reply.noContent()
+  const server = createServer((request, response) => {
+    connection ??= new HttpConnection(request.socket, budget, serve)
+    connection.take(new HttpReply(request, response, connection, false))
+  })
+  await once(Object.assign(server, { httpAllowHalfOpen: true }).listen(0, '127.0.0.1'), 'listening')
+  const socket = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => {})
+  const response = text(socket).catch(() => '')
+  socket.write(request.replace('\r\n', '\r\nConnection: close\r\n'))
+  await until(() => connection !== undefined, 'the request')
+  await wait(socket)
+  connection?.account.share.onTurn?.(1)
+  const status = (await response).slice(9, 12)
+  await once(server.close(), 'close')
+  return [status, served]
+}
+
+test('a request that waits for its turn is refused after 2 s, and never runs after its client has left', async () => {
+  const outcomes = await Promise.all([
+    afterWait(GET, (socket) => pause(700, socket.end())),
+    afterWait(GET, () => pause(2100)),
+    afterWait(GET, (socket) => pause(600).then(() => pause(300, socket.end()))),
+    afterWait(GET, (socket) => pause(300, socket.resetAndDestroy())),
+    afterWait(GET.replace('/', '/readyz?for=writes'), () => pause(2100)),
+  ])
+  assert.equal(outcomes.map(String), ['204,1', '429,0', ',0', ',0', '204,1'])
+})
 
 test.run()

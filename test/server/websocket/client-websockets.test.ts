@@ -18,9 +18,6 @@ const test = suite('the time and the memory that client WebSockets take')
 
 /** A port on a virtual clock, whose requests get no response. */
 class Port {
-  nowMs = 0
-  /** The time that each request takes to submit. */
-  requestMs = 0
   /** The keys of the submitted requests. */
   readonly submitted: string[] = []
   readonly pending: { readonly frame: WeakRef<ArrayBufferLike>; readonly respond: Respond }[] = []
@@ -32,12 +29,11 @@ class Port {
     const submit = (group: Uint8Array, respond: Respond) => {
       this.pending.push({ frame: new WeakRef(group.buffer), respond })
       this.submitted.push(/[a-z]\d+(?=-)/.exec(Buffer.from(group).toString('latin1'))?.[0] as string)
-      this.nowMs += this.requestMs
     }
     const accounts = { isOpen: true, anonymous: { submit }, onInvalidated: () => () => {} } as unknown as Authenticator
     const runtime = {
       ...systemRuntime,
-      now: () => this.nowMs,
+      now: () => 0,
       soon: (action: () => void) => void this.due.push(action),
     }
     Object.assign(replica.budget, { scheduler: new Scheduler(runtime) })
@@ -79,31 +75,19 @@ async function withPort(body: (port: Port, replica: Requests) => void | Promise<
   }
 }
 
-test('a crowd gets 10 ms of each iteration, in turns and in order, and a small client passes it', () =>
+test('a crowd takes turns, each connection in order, and a light client passes it', () =>
   withPort((port) => {
-    port.requestMs = 5
     const [a, b, small] = [port.connect('a'), port.connect('b'), port.connect('s')]
-    a(4, 1000)
-    b(4, 1000)
+    a(4, 400_000)
+    b(3, 400_000)
     small(2, 1)
-    assert.equal([port.submitted.splice(0).join(' '), [...port.paused]], ['a1 a2 s1', ['a', 'b', 's']])
-    const iterations = Array.from({ length: 4 }, () => port.iteration())
-    assert.equal(iterations, ['a3 b1', 's2 a4', 'b2 b3', 'b4'])
-    assert.equal([port.due.length, port.paused.size], [0, 0])
-  }))
-
-test('while a crowd waits for its turn, a small client passes in each iteration', () =>
-  withPort((port, { budget }) => {
-    budget.scheduler.add = () => {}
-    port.requestMs = 5
-    const [crowd, small] = [port.connect('a'), port.connect('s')]
-    crowd(4, 1000)
+    assert.equal([port.submitted.splice(0).join(' '), [...port.paused]], ['a1 a2 s1 s2', ['a', 'b']])
     const iterations = Array.from({ length: 3 }, () => {
-      budget.scheduler.isOpen = false
       small(1, 1)
       return port.iteration()
     })
-    assert.equal(iterations, ['a1 a2 s1', 's1', 's1'])
+    assert.equal(iterations, ['s1 b1 b2', 's1 a3 b3', 's1 a4'])
+    assert.equal([...port.paused], [])
   }))
 
 test('a pending request does not retain its frame, which the budget does not count', () =>

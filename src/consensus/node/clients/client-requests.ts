@@ -1,3 +1,4 @@
+import { readU32 } from '../../../core/base/bytes.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Vector } from '../../../core/engine/engine.ts'
 import { FootprintBuilder } from '../../../core/engine/footprint.ts'
@@ -5,7 +6,7 @@ import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { Clock } from '../../base/clock.ts'
 import { decodeToken, encodeToken } from '../../codec/token.ts'
 import type { Executor } from '../../execution/executor.ts'
-import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
+import { GROUP_COUNT_AT, GROUP_HEADER_BYTES } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { prepareGroup } from '../../execution/prepare-group.ts'
 import { limitsWithin, SESSION_LIMITS } from '../../execution/sweep.ts'
@@ -117,8 +118,11 @@ export class ClientRequests {
   /** Routes every request, including a write, which has the mode `log`. */
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
     const consistency = mode === 'ordered' || mode === 'local' ? 'linearizable' : mode
-    const counted = this.responses.counted(respond)
     const isWatching = isWatch(group)
+    // A watch costs nothing while it waits, so it is charged only for its results.
+    const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
+    const charge = requester.account?.share.submitted(isWatching ? 0 : group.length, commands)
+    const counted = this.responses.counted(respond, charge)
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     // A put-back must not wait for a replica that may never catch up.
     if (reason !== null && !(requester.origin === 'replica' && canPropose(reason)))
@@ -254,9 +258,11 @@ class ResponseMetrics {
   ])
   readonly #unknown = new Map<string, number>([['timeout', 0]])
 
-  counted(respond: Respond): Respond {
+  /** @param charge is called with the size of the results, or with 0 if there are none */
+  counted(respond: Respond, charge?: (resultBytes: number) => void): Respond {
     const sinceMs = realClock.now()
     return (response) => {
+      charge?.(response.outcome === 'done' ? response.results.length : 0)
       if (response.outcome === 'done') {
         this.#done++
         this.#durations.add(realClock.now() - sinceMs)

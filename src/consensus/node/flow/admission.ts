@@ -1,5 +1,4 @@
 import { less } from './miscounts.ts'
-import type { WriteRoom } from './uploads.ts'
 
 /** Queued work below this amount, in the units of `Budget`, never causes a refusal. */
 const FREE_WORK = 4 << 20
@@ -67,9 +66,8 @@ export class Admission {
   }
 
   /** The work that long pipelines may add to this much queued work. They leave part of the limit to short requests. */
-  pipelineRoom(waitingWork: number): WriteRoom {
-    const bytes = Math.min(PIPELINE_SHARE * this.#limit - this.#running, FREE_WORK) - waitingWork
-    return { bytes, flightMs: this.#averageFlightMs }
+  pipelineRoom(waitingWork: number): number {
+    return Math.min(PIPELINE_SHARE * this.#limit - this.#running, FREE_WORK) - waitingWork
   }
 
   /** Whether one more batch may be proposed, if this much of the work in flight does not count. */

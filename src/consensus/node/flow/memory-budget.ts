@@ -2,7 +2,7 @@
 import { COMMAND_LIMITS, type CommandLimits } from '../../execution/allowance.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import { less } from './miscounts.ts'
-import { type LoopClock, Scheduler } from './scheduler.ts'
+import { type LoopClock, Scheduler, Share } from './scheduler.ts'
 import { Uploads } from './uploads.ts'
 
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
@@ -69,11 +69,14 @@ export class Account {
   readonly replies: Set<Reservation> = new Set()
   /** For the budget: the least that the client has pinned since the current watch for a stall began. */
   stuckBytes = 0
+  /** Its share in the time of the replica. */
+  readonly share: Share
   readonly #budget: MemoryBudget
 
   constructor(budget: MemoryBudget, client: BudgetClient | null) {
     this.#budget = budget
     this.client = client
+    this.share = new Share(budget.scheduler)
   }
 
   /** Whether a call of {@link reserve} waits. */
@@ -135,8 +138,6 @@ export class Account {
 export class MemoryBudget {
   readonly scheduler: Scheduler
   readonly uploads: Uploads
-  /** Admits the parts of long pipelines, by their work. In the queue of uploads, they would wait for others' memory. */
-  readonly pipelines: Uploads
   readonly limitBytes: number
   readonly maxReplyBytes: number
   /** A reply of up to this size needs no reservation, and a request no admission. */
@@ -146,7 +147,7 @@ export class MemoryBudget {
   readonly #stalledChecks: number
   readonly #accounts = new Set<Account>()
   /** The account of the requests that come with none. */
-  readonly #own = this.open()
+  readonly #own: Account
   /** The waiting reservations of each kind, in order of arrival. */
   readonly #small = new Set<Reservation>()
   readonly #large = new Set<Reservation>()
@@ -172,7 +173,7 @@ export class MemoryBudget {
     this.#clock = clock
     this.scheduler = new Scheduler(clock)
     this.uploads = new Uploads(clock)
-    this.pipelines = new Uploads(clock)
+    this.#own = this.open()
     this.smallBytes = options.smallBytes ?? 64 << 10
     this.maxReplyBytes = maxReplyBytes
     this.limitBytes = Math.max(clientBudgetBytes, 3 * maxReplyBytes)
@@ -207,7 +208,7 @@ export class MemoryBudget {
     return {
       budgetUsedBytes: this.#usedBytes,
       budgetLimitBytes: this.limitBytes,
-      budgetWaiting: this.#waiting + this.uploads.waiting.size + this.pipelines.waiting.size,
+      budgetWaiting: this.#waiting + this.uploads.waiting.size + this.scheduler.waiting.size,
       budgetWaits: this.#waits,
       budgetDisconnections: this.#disconnections,
     }
@@ -304,6 +305,7 @@ export class MemoryBudget {
     if (account.client !== null) this.#addIdle(-CONNECTION_BYTES - account.client.extraBytes)
     this.cancel(account)
     this.uploads.end(account)
+    account.share.cancel()
     this.release(account, account.bytes)
     // Whatever still refers to the account must not retain the buffers that are no longer counted.
     account.client = null
@@ -384,7 +386,7 @@ export class MemoryBudget {
   }
 
   #grantSoon(): void {
-    if (this.#isGrantDue || this.#waiting + this.uploads.waiting.size + this.pipelines.waiting.size === 0) return
+    if (this.#isGrantDue || this.#waiting + this.uploads.waiting.size === 0) return
     this.#isGrantDue = true
     this.#clock.soon(() => {
       this.#isGrantDue = false
@@ -393,7 +395,6 @@ export class MemoryBudget {
       for (const queue of [this.#small, this.#large])
         for (let left = queue.size; left > 0 && this.#grant(queue); ) left--
       this.uploads.advance()
-      this.pipelines.advance()
       if (this.#replies.size > 0) this.scheduler.addFirst(this.#grantReply)
     })
   }

@@ -1,7 +1,40 @@
 import type { Clock } from '../../base/clock.ts'
+import { COMMAND_WORK } from '../../execution/batch-execution.ts'
 
-/** The time that bulk work gets in one iteration of the event loop. */
+/**
+ * Work is counted as admission control counts it: a byte is one unit, and a command {@link COMMAND_WORK}. From request
+ * to reply, a unit takes about this many ns, which converts the work that a state machine has metered.
+ */
+const UNIT_NS = 8
+const WORK_PER_MS = 1e6 / UNIT_NS
+
+/** A connection is light while it has at most this much work in flight and in its input. */
+const LIGHT_WORK = 0.2 * WORK_PER_MS
+
+/** The time and the work that the other connections get in one iteration of the event loop. */
 const SLICE_MS = 10
+const SLICE_WORK = SLICE_MS * WORK_PER_MS
+
+/** The bounds of a turn. Only a connection without competitors gets more than a slice. */
+export const MIN_TURN_WORK: number = WORK_PER_MS
+const MAX_TURN_WORK = 8 << 20
+
+/** Unparsed input is taken to have as many commands as the last request, if their size is then within these bounds. */
+const MIN_COMMAND_BYTES = 32
+const MAX_COMMAND_BYTES = 1024
+
+/** Each cheap request divides the predicted work of the next command by this. */
+const DECAY = 16
+
+/** After this long, a waiting connection is overdue whatever its debt, and a slice starts whatever is in flight. */
+const MAX_WAIT_MS = 1000
+
+/** An HTTP or WebSocket request that has waited longer is refused, because a paused socket hides a close. */
+export const MAX_DEFERRED_MS = 2000
+export const OVERDUE = 'the request has waited too long for its turn'
+
+/** A client that ends its input this long after its last request has given up. One that half-closes does so at once. */
+export const GIVE_UP_MS = 500
 
 /** The event loop is saturated if it was idle for less than half of a window of at least this length. */
 const WINDOW_MS = 100
@@ -9,35 +42,134 @@ const WINDOW_MS = 100
 /** While time is scarce, there is one slice in this time. */
 const SCARCE_MS = 1000
 
-/** A task from {@link Scheduler.addFirst} has its effect within this many iterations of the event loop. */
-const EFFECT_ITERATIONS = 4
-
 /** What flow control needs of the replica's `Clock`. */
 export type LoopClock = Omit<Clock, 'wall' | 'every'>
 
+/** The work that the queue of writes can take without delay, and the round trip of a write across regions, or 0. */
+export interface PipelineRoom {
+  readonly work: number
+  readonly roundTripMs: number
+}
+
+/** The share of one connection in the time of its replica. The replica charges it, and its port asks it for turns. */
+export class Share {
+  /** Whether the connection was not light when it last asked for a turn. */
+  isHeavy = false
+  /** Called with the work of the turn that the connection waits for; null if it does not wait. */
+  onTurn: ((work: number) => void) | null = null
+  /** For the scheduler: the predicted work of the waiting input, and since when it waits, in ms. */
+  inputWork = 0
+  sinceMs = 0
+  /** For the scheduler: the virtual time at which the charged work ends, and the heavy part of the work in flight. */
+  finish = 0
+  heavyWork = 0
+  /** For the scheduler: whether the last turn has submitted no request, because the port served it by itself. */
+  isUnused = false
+  /** The work that the state machine has metered since the last response, in ns, and the commands that caused it. */
+  meteredNs = 0
+  meteredCommands = 0
+  readonly #scheduler: Scheduler
+  #flightWork = 0
+  /** The recent work of a command beyond its size, or null before the first response. */
+  #extraWork: number | null = null
+  #lastCommands = 1
+
+  constructor(scheduler: Scheduler) {
+    this.#scheduler = scheduler
+  }
+
+  /** The predicted work of a command, beyond {@link COMMAND_WORK} and its size: its execution and its result. */
+  get extraWork(): number {
+    return this.#extraWork ?? this.#scheduler.newcomerWork
+  }
+
+  /**
+   * Asks to parse and submit input of this size. Returns the work that may be submitted now; any turn allows one
+   * command. After 0, `onTurn` is called with the work of a later turn. A further call keeps the place in the queue.
+   *
+   * @param count the number of commands in the input, if it is known
+   */
+  ask(bytes: number, onTurn: (work: number) => void, count?: number): number {
+    if (this.isUnused) this.#extraWork = Math.floor(this.extraWork / DECAY)
+    this.isUnused = false
+    const commands =
+      count ?? Math.max(Math.min(this.#lastCommands, bytes / MIN_COMMAND_BYTES), bytes / MAX_COMMAND_BYTES, 1)
+    this.inputWork = bytes + commands * (COMMAND_WORK + (this.#extraWork ?? this.#scheduler.newcomerWork))
+    this.isHeavy = this.#flightWork + this.inputWork > LIGHT_WORK
+    if (this.isHeavy) return this.#scheduler.ask(this, onTurn)
+    if (this.onTurn !== null) this.cancel()
+    return MIN_TURN_WORK
+  }
+
+  /** Gives up the place in the queue, if the connection has one. */
+  cancel(): void {
+    this.onTurn = null
+    this.#scheduler.waiting.delete(this)
+  }
+
+  /** Counts a request as in flight. Returns the function to call once, with the size of its results. */
+  submitted(bytes: number, commands: number): (resultBytes: number) => void {
+    const scheduler = this.#scheduler
+    const knownWork = bytes + commands * COMMAND_WORK
+    const work = knownWork + commands * (this.#extraWork ?? scheduler.newcomerWork)
+    const heavyWork = this.isHeavy ? work : 0
+    this.isUnused = false
+    this.#lastCommands = commands
+    this.#flightWork += work
+    this.heavyWork += heavyWork
+    scheduler.heavyWork += heavyWork
+    scheduler.lightWork += work - heavyWork
+    return (resultBytes) => {
+      this.#flightWork -= work
+      const extraWork = Math.ceil(this.meteredNs / UNIT_NS) + resultBytes
+      if (resultBytes > 0) {
+        // The size of a command predicts its own work, and not that of smaller commands after it.
+        const usual = Math.ceil(Math.max(extraWork - bytes, 0) / (this.meteredCommands || commands || 1))
+        if (this.#extraWork === null) scheduler.newcomerWork = Math.floor((3 * scheduler.newcomerWork + usual) / 4)
+        this.#extraWork = Math.max(usual, Math.floor((this.#extraWork ?? 0) / DECAY))
+      }
+      this.meteredNs = this.meteredCommands = 0
+      if (heavyWork > 0 || extraWork > LIGHT_WORK) scheduler.charge(this, knownWork + extraWork, heavyWork)
+    }
+  }
+}
+
 /**
- * Lets the bulk work of the clients of all ports take turns: long pipelines and large replies. A crowd
- * would otherwise make one iteration of the event loop last for seconds, in which no peer is heard.
+ * Shares the time of a replica among the connections of all ports (flow.md). A light connection never waits. All others
+ * wait with their input unparsed, and the one that was charged the least work goes first. They have only about a slice
+ * of work in flight together, so that the later queues, which serve in order of arrival, stay short.
  *
  * Replication has priority. Peers do not wait for a member outside their quorum, and one that lags gives up all its
- * clients. So while it is behind, bulk work gets only the time that the event loop has to spare.
+ * clients. So while it is behind, heavy connections get only the time that the event loop has to spare.
  */
 export class Scheduler {
-  /** Whether a client may do bulk work now. It must then {@link spend} the time. */
-  isOpen = true
+  /** The member of the current epoch sets this. */
+  room: () => PipelineRoom = () => ({ work: Number.POSITIVE_INFINITY, roundTripMs: 0 })
+  /** The connections that wait for a turn, in order of arrival. */
+  readonly waiting: Set<Share> = new Set()
+  /** The predicted work that heavy connections have in flight. */
+  heavyWork = 0
+  /** The predicted work that light connections have submitted since the last turn. */
+  lightWork = 0
+  /** The {@link Share.extraWork} of the first commands of recent connections. */
+  newcomerWork = 0
   readonly #clock: LoopClock
-  /** The tasks for the start of the next slice, and those that take turns. */
+  /** The tasks for the start of the next slice. */
   readonly #first = new Set<() => void>()
-  readonly #waiting = new Set<() => void>()
-  /** The time that clients have taken without waiting, since the last slice. */
-  #spentMs = 0
+  /** The virtual time: the {@link Share.finish} of a connection without debt. */
+  #now = 0
+  /** The work of the turns since the last slice began. */
+  #spentWork = 0
+  #isOverdueNext = false
   #isScheduled = false
-  #isResting = false
+  #isPolling = false
   #accepted: number | undefined
   /** Until this time, in ms, no slice runs in an iteration that has accepted a connection. */
   #acceptUntilMs = 0
-  /** When the last slice began, in ms. */
+  /** When the last slice began; and the time and the idle time at the last turn. All are in ms. */
   #sliceMs = 0
+  #turnMs = 0
+  #turnIdleMs = 0
   /** The start of the current window, and the idle time until then; null unless the replica is behind. */
   #window: { readonly startMs: number; readonly idleMs: number } | null = null
   #scarceUntilMs = 0
@@ -62,38 +194,85 @@ export class Scheduler {
     this.#scarceUntilMs = isScarce ? next.startMs + 2 * SCARCE_MS : 0
   }
 
-  spend(ms: number): void {
-    this.#spentMs += ms
-    if (this.#spentMs >= SLICE_MS) this.#schedule()
+  /** Implements {@link Share.ask} for a heavy connection. */
+  ask(share: Share, onTurn: (work: number) => void): number {
+    if (share.onTurn === null) {
+      // A connection without debt goes before those that are just due.
+      share.finish = Math.max(share.finish, this.#now - 1)
+      if (this.waiting.size === 0 && this.#spentWork < SLICE_WORK && this.#fits(share, this.#isStalled))
+        return this.#grant(share)
+      share.sinceMs = this.#clock.now()
+      this.waiting.add(share)
+      this.#schedule()
+    }
+    share.onTurn = onTurn
+    return 0
   }
 
-  /** Runs a client's task in a later slice, after those that were added before it. */
-  add(task: () => void): void {
-    this.#waiting.add(task)
-    this.#schedule()
+  /** Charges the work of a request that has its response, and of which `heavyWork` was counted as in flight. */
+  charge(share: Share, work: number, heavyWork: number): void {
+    share.heavyWork -= heavyWork
+    this.heavyWork -= heavyWork
+    share.finish = Math.max(share.finish, this.#now) + work
+    // Work that has kept nobody waiting leaves no debt.
+    if (this.waiting.size === 0) this.#now = share.finish
+    else this.#schedule()
   }
 
   /** Runs a task at the start of the next slice, because it stands for a whole queue of clients. */
   addFirst(task: () => void): void {
     this.#first.add(task)
-    if (!this.#isResting) this.#schedule()
+    this.#schedule()
   }
 
-  /** A write needs a dozen iterations. So after such a task has made one long, the next waits for twice that time. */
-  #rest(iterations: number, startMs = this.#clock.now()): void {
-    this.#isResting = iterations > 0
-    if (!this.#isResting) return this.#schedule()
-    this.#clock.soon(() => {
-      const tookMs = this.#clock.now() - startMs
-      if (tookMs < 5 * SLICE_MS) this.#rest(iterations - 1)
-      else this.#clock.after(Math.min(2 * tookMs, SCARCE_MS), () => this.#rest(0))
-    })
+  /**
+   * Whether the work in flight leaves room for a turn. Across regions, the work of a round trip is on the network. A
+   * connection that keeps no other one waiting may also have its largest turn in flight.
+   */
+  #fits(share: Share, isStalled: boolean): boolean {
+    const { work, roundTripMs } = this.room()
+    if (work <= 0) return this.heavyWork < MIN_TURN_WORK
+    const ownWork = this.waiting.size > 1 ? 0 : Math.min(share.heavyWork, MAX_TURN_WORK)
+    return isStalled || this.heavyWork - ownWork < SLICE_WORK + roundTripMs * WORK_PER_MS
+  }
+
+  /** Whether the work in flight does not keep the replica busy: it has had a slice to spare since the last turn. */
+  get #isStalled(): boolean {
+    return this.#idleMs - this.#turnIdleMs + this.lightWork / WORK_PER_MS >= SLICE_MS
+  }
+
+  get #idleMs(): number {
+    return this.#clock.idle?.() ?? this.#clock.now()
+  }
+
+  /** Starts a turn of a connection that is not in the queue, and returns its work. */
+  #grant(share: Share, maxWork = MAX_TURN_WORK): number {
+    const isAlone = this.waiting.size === 0 && this.heavyWork === share.heavyWork
+    const fairWork = Math.min(isAlone ? MAX_TURN_WORK : SLICE_WORK / (this.waiting.size + 1), this.room().work)
+    const work = Math.min(Math.max(fairWork, MIN_TURN_WORK), maxWork)
+    this.#spentWork += Math.min(share.inputWork, Math.max(work, share.extraWork))
+    // Commands that the port serves by itself get no response from the replica, so the turn has a price too.
+    share.finish += LIGHT_WORK
+    share.isUnused = true
+    this.lightWork = 0
+    this.#turnMs = this.#clock.now()
+    this.#turnIdleMs = this.#idleMs
+    if (this.#spentWork >= SLICE_WORK) this.#schedule()
+    return work
+  }
+
+  /** Returns the waiting connection with the least debt. Every other turn goes to an overdue one, if there is one. */
+  #next(nowMs: number): Share | undefined {
+    let [best] = this.waiting
+    if (best === undefined || (this.#isOverdueNext && nowMs >= best.sinceMs + MAX_WAIT_MS)) return best
+    for (const share of this.waiting) if (share.finish + share.heavyWork < best.finish + best.heavyWork) best = share
+    this.#now = Math.max(this.#now, best.finish)
+    return best
   }
 
   #schedule(): void {
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.isOpen = false
     this.#accepted = this.#clock.accepted?.()
     this.#clock.soon(this.#runSlice)
   }
@@ -106,23 +285,43 @@ export class Scheduler {
     // A port accepts one connection per iteration, so iterations must be short while connections wait.
     const isAccepting = this.#accepted !== accepted
     if (isAccepting && nowMs < this.#acceptUntilMs) return clock.soon(this.#runSlice)
-    const endMs = isAccepting ? 0 : nowMs + SLICE_MS
     this.#sliceMs = nowMs
-    this.isOpen = true
-    const first = this.#isResting ? [] : [...this.#first]
-    if (first.length > 0) this.#rest(EFFECT_ITERATIONS)
-    for (const task of first) if (this.#first.delete(task)) task()
-    for (const task of this.#waiting) {
-      this.#waiting.delete(task)
-      task()
-      const doneMs = clock.now()
-      if (doneMs < endMs) continue
-      // A task cannot be interrupted, so waiting connections get the time by which it has overrun a whole slice.
-      this.#acceptUntilMs = doneMs + Math.min(doneMs - nowMs - SLICE_MS, SCARCE_MS)
+    this.#spentWork = 0
+    for (const task of [...this.#first]) if (this.#first.delete(task)) task()
+    const isBlocked = !this.#runTurns(nowMs, isAccepting ? 0 : nowMs + SLICE_MS)
+    this.#isScheduled = false
+    if (this.#first.size > 0 || (this.waiting.size > 0 && !isBlocked) || this.#spentWork >= SLICE_WORK) this.#schedule()
+    else if (isBlocked && !this.#isPolling) {
+      this.#isPolling = true
+      clock.after(SLICE_MS, () => {
+        this.#isPolling = false
+        this.#schedule()
+      })
+    }
+  }
+
+  /** Runs the turns of a slice. Returns false if the next one must wait for work in flight. */
+  #runTurns(startMs: number, endMs: number): boolean {
+    const isStalled = this.#isStalled
+    const isForced = startMs >= this.#turnMs + MAX_WAIT_MS
+    for (let share = this.#next(startMs); share !== undefined; share = this.#next(startMs)) {
+      const fits = this.#fits(share, isStalled)
+      if (!fits) {
+        // Only its reply may reveal that a client has left, so the overdue connections run one command each.
+        const [oldest = share] = this.waiting
+        if (!isForced || startMs < oldest.sinceMs + MAX_WAIT_MS) return false
+        share = oldest
+      }
+      const onTurn = share.onTurn as (work: number) => void
+      share.cancel()
+      this.#isOverdueNext = !this.#isOverdueNext
+      onTurn(this.#grant(share, fits ? MAX_TURN_WORK : 1))
+      const doneMs = this.#clock.now()
+      if (doneMs < endMs && this.#spentWork < SLICE_WORK) continue
+      // A turn cannot be interrupted, so waiting connections get the time by which it has overrun a whole slice.
+      this.#acceptUntilMs = doneMs + Math.min(doneMs - startMs - SLICE_MS, SCARCE_MS)
       break
     }
-    this.#isScheduled = false
-    this.#spentMs = 0
-    if (this.#waiting.size > 0 || (this.#first.size > 0 && !this.#isResting)) this.#schedule()
+    return true
   }
 }

@@ -25,8 +25,8 @@ export function bytesOf(plan: Plan): number {
 /** The plans of a connection that are in no group. They come before the commands that are not parsed yet. */
 export class Backlog {
   readonly credit = new ResendCredit(RESENDS)
-  /** The size of the store commands. */
-  #bytes = 0
+  /** The size of the store commands. Only the backlog changes it. */
+  bytes = 0
   #extraBytes = 0
   /** The oldest plan is the last. */
   readonly #stack: Waiting[] = []
@@ -37,7 +37,7 @@ export class Backlog {
 
   /** The memory of the plans, in bytes. */
   get heldBytes(): number {
-    return COPIES * this.#bytes + PLAN_BYTES * this.#stack.length + this.#extraBytes
+    return COPIES * this.bytes + PLAN_BYTES * this.#stack.length + this.#extraBytes
   }
 
   /** Adds plans that are older than all others. */
@@ -45,7 +45,7 @@ export class Backlog {
     for (let at = plans.length - 1; at >= 0; at--) {
       const plan = plans[at] as Plan
       this.#stack.push({ plan, principal, isResend, startsGroup: false })
-      this.#bytes += bytesOf(plan)
+      this.bytes += bytesOf(plan)
       this.#extraBytes += plan.extraBytes ?? 0
     }
   }
@@ -68,7 +68,7 @@ export class Backlog {
       const isPaid = cost <= this.credit.bytes || (group.isFirst && group.isEmpty)
       if (!isPaid || !group.add(plan, principal)) return
       this.credit.spend(cost)
-      this.#bytes -= bytesOf(plan)
+      this.bytes -= bytesOf(plan)
       this.#extraBytes -= plan.extraBytes ?? 0
       this.#stack.pop()
     }
@@ -77,9 +77,9 @@ export class Backlog {
   /** Applies {@link setBack} to the plans behind the oldest one. */
   setBack(): void {
     for (const waiting of this.#stack.slice(0, -1)) {
-      this.#bytes -= bytesOf(waiting.plan)
+      this.bytes -= bytesOf(waiting.plan)
       waiting.plan = setBack(waiting.plan)
-      this.#bytes += bytesOf(waiting.plan)
+      this.bytes += bytesOf(waiting.plan)
     }
   }
 }

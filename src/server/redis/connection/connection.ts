@@ -5,6 +5,7 @@ import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
+import { GIVE_UP_MS, MIN_TURN_WORK } from '../../../consensus/node/flow/scheduler.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
@@ -28,7 +29,10 @@ import { Output } from './output.ts'
 import { Pipeline } from './pipeline.ts'
 import type { Requesters } from './requesters.ts'
 
-/** While a group is in flight, up to this much input is buffered for the next one. */
+/**
+ * While a group is in flight, up to this much input is buffered for the next one. A connection that has had to wait
+ * reads twice as much, to see whether its client has closed it.
+ */
 const READ_AHEAD_BYTES = 1 << 20
 
 /** While a client has this many bytes of unread replies, its next group waits. */
@@ -49,8 +53,8 @@ const MAX_PUSHED_BYTES = 32 << 20
 /** Processing input and writing replies each yield to the next turn after this long. */
 const TURN_MS = 5
 
-/** A connection with more unparsed input than this takes turns with the others of its kind. */
-const LONG_PIPELINE_BYTES = 4 << 10
+/** This much input needs no turn before the client has logged in. */
+const LOGIN_BYTES = 4 << 10
 
 /** A replica that refuses for this long what other replicas may accept disconnects its clients. */
 const REFUSING_MS = 1000
@@ -66,9 +70,6 @@ const IDLE_MS = 50
 
 /** How often a paused socket is probed. */
 const PROBE_MS = 1000
-
-/** A client that ends its input this long after its last request has given up. One that half-closes does so at once. */
-const GIVE_UP_MS = 500
 
 /** How often waiting commands check whether an epoch change has ended. */
 const EPOCH_POLL_MS = 50
@@ -123,6 +124,8 @@ export class RedisConnection implements Wire {
   /** Nothing is processed until a later turn of the event loop. */
   #isYielding = false
   #isWorking = false
+  /** The work of the turn that the scheduler has just granted; 0 if there is none. */
+  #turnWork = 0
   /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
   #begun: Uint8Array[] = []
   #begunBytes = 0
@@ -183,10 +186,10 @@ export class RedisConnection implements Wire {
     socket.on('end', () => {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
-      const { throttle } = this.#pipeline
-      throttle.hasEnded = true
-      // The client may have written elsewhere since, so its throttled writes must not run.
-      if (throttle.hasWaited && this.#runtime.now() - this.session.lastMs >= GIVE_UP_MS) this.hangUp()
+      const { retries } = this.#pipeline
+      retries.hasEnded = true
+      // The client may have written elsewhere since, so the writes that have waited must not run.
+      if (retries.hasWaited && this.#runtime.now() - this.session.lastMs >= GIVE_UP_MS) this.hangUp()
       else this.#advance()
     })
     socket.once('close', () => {
@@ -368,8 +371,6 @@ export class RedisConnection implements Wire {
     if (this.#isWorking) return
     this.#isWorking = true
     this.#lacksMemory = false
-    const { scheduler } = this.#budget
-    const startMs = this.#hasLongPipeline ? this.#runtime.now() : null
     let endMs = Number.POSITIVE_INFINITY
     try {
       // Stop if the socket is not writable: later commands would run as if the earlier ones had succeeded.
@@ -379,7 +380,6 @@ export class RedisConnection implements Wire {
           if (!this.#reserve(STEP_BYTES)) break
           this.#write(this.#unwritten)
         } else if (first?.response !== undefined) this.#reply(first)
-        else if (startMs !== null && !scheduler.isOpen) scheduler.add(this.#yield())
         else if (this.#submitNext()) continue
         else break
         if (this.#isYielding || this.session.isClosing) continue
@@ -391,13 +391,33 @@ export class RedisConnection implements Wire {
     } finally {
       this.#isWorking = false
     }
-    if (startMs !== null) scheduler.spend(this.#runtime.now() - startMs)
     this.#read()
   }
 
-  /** A large command does not count, nor does the input behind a blocking command. */
-  get #hasLongPipeline(): boolean {
-    return this.#parser.waiting > LONG_PIPELINE_BYTES && !this.#parser.isLarge && this.session.endWait === null
+  /** Returns the work that the next group may have, or 0 if the connection must wait for its turn. */
+  #takeTurn(): number {
+    const { backlog, retries } = this.#pipeline
+    const { share } = this.#account
+    const granted = this.#turnWork
+    this.#turnWork = 0
+    if (granted > 0) return granted
+    // A large command was admitted when it began, and others wait behind a blocking command that has begun.
+    if (this.#parser.isLarge || this.session.endWait !== null) return MIN_TURN_WORK
+    const work = share.ask(this.#parser.waiting + backlog.bytes, this.#onTurn)
+    if (work === 0 && this.#parser.waiting <= LOGIN_BYTES && !this.session.isAdmitted) {
+      share.cancel()
+      return MIN_TURN_WORK
+    }
+    retries.isPipeline ||= share.isHeavy
+    retries.hasWaited ||= work === 0
+    return work
+  }
+
+  readonly #onTurn = (work: number): void => {
+    this.#turnWork = work
+    this.#probe()
+    this.#advance()
+    this.#turnWork = 0
   }
 
   /** Processes no input until the returned function is called. */
@@ -438,9 +458,8 @@ export class RedisConnection implements Wire {
 
   /** Whether the connection waits only for more input. */
   get #isIdle(): boolean {
-    return (
-      !this.#pipeline.isBusy && !this.#isYielding && !this.#isUnread && !this.#lacksMemory && this.#unwritten === null
-    )
+    if (this.#isYielding || this.#lacksMemory || this.#account.share.onTurn !== null) return false
+    return !this.#pipeline.isBusy && !this.#isUnread && this.#unwritten === null
   }
 
   /** Resumes or pauses the socket. */
@@ -479,7 +498,8 @@ export class RedisConnection implements Wire {
     if (!this.#hasMuchInput) return true
     if (this.#lacksMemory || this.#unwritten !== null || !this.session.isAdmitted) return false
     if (this.#isBuffering) return this.#reserve(CHUNK_BYTES)
-    return this.#parser.waiting < READ_AHEAD_BYTES && this.#budget.hasSpareRoom
+    const maxBytes = (this.#pipeline.retries.hasWaited ? 2 : 1) * READ_AHEAD_BYTES
+    return this.#parser.waiting < maxBytes && this.#budget.hasSpareRoom
   }
 
   /** Passes the next group to the pipeline. Returns false if there is none, or if it must wait. */
@@ -488,18 +508,15 @@ export class RedisConnection implements Wire {
     if (!this.#hasInput && pipeline.backlog.isEmpty) {
       if (pipeline.first !== undefined) return false
       this.session.commandBytes = 0
-      if (pipeline.throttle.isActive) pipeline.throttle.reset()
+      pipeline.retries.isPipeline = pipeline.retries.hasWaited = false
       return false
     }
     if (pipeline.awaitsEpoch) return this.#awaitEpoch()
-    if (!this.#mayCollect) return false
-    const group = pipeline.nextGroup()
-    if (group === null) return false
+    if (!this.#mayCollect || !pipeline.isOpen) return false
+    const turnWork = this.#takeTurn()
+    if (turnWork === 0) return false
+    const group = pipeline.nextGroup(turnWork)
     if (pipeline.backlog.isEmpty) this.#addInput(group)
-    if (group.work >= group.maxWork && group.writes) {
-      if (!pipeline.admit(group)) return false
-      if (pipeline.backlog.isEmpty) this.#addInput(group)
-    }
     if (group.isEmpty || (group.isLocal && pipeline.postpone(group))) return false
     pipeline.submit(group, this.#options.requesters.of(this.session))
     return true
@@ -560,10 +577,7 @@ export class RedisConnection implements Wire {
     this.#parser.isUnauthenticated = !session.isAdmitted
     const args = this.#pendingArgs ?? this.#parser.next() ?? this.#nextLarge(group)
     if (args === null) return null
-    if (this.#parser.size > this.#budget.smallBytes) {
-      this.#account.uploaded()
-      group.hasUpload = true
-    }
+    if (this.#parser.size > this.#budget.smallBytes) this.#account.uploaded()
     const call = new PendingCall()
     const context = isFirst ? this.#first : this.#other
     const plan = args === SKIPPED ? NO_REPLY : planOf(args, this.#parser.isTooLong, context, call)

@@ -12,7 +12,7 @@ import type { Port } from '../planning/call.ts'
 import { type FollowUp, isLongAttempt, PlanGroup } from '../planning/group.ts'
 import { Backlog, bytesOf } from './backlog.ts'
 import { Flight, retained, UndeliveredPops } from './flight.ts'
-import { Throttle } from './throttle.ts'
+import { Retries } from './retries.ts'
 
 /** No group is added while this much is in flight. */
 const MAX_GROUPS = 1024
@@ -40,7 +40,7 @@ export interface PipelineListener {
   repliesAtOnce(group: PlanGroup): boolean
   /** Called when a group has its response. */
   responded(flight: Flight): void
-  /** Called when the pipeline accepts groups again, after it was throttled. */
+  /** Called when the pipeline accepts groups again, after the pause before a retry. */
   resume(): void
   /** A write may take effect at any later time, so the connection must close. */
   lostOrder(): void
@@ -55,7 +55,7 @@ export interface PipelineListener {
  */
 export class Pipeline {
   readonly backlog = new Backlog()
-  readonly throttle: Throttle
+  readonly retries: Retries
   readonly #port: Pick<Port, 'replica' | 'runtime'>
   readonly #account: Account
   readonly #listener: PipelineListener
@@ -88,7 +88,7 @@ export class Pipeline {
     this.#port = port
     this.#listener = listener
     this.#undelivered = new UndeliveredPops(port.putBacks)
-    this.throttle = new Throttle(port.replica.budget.pipelines, port.runtime, listener.resume)
+    this.retries = new Retries(port.runtime, listener.resume)
   }
 
   /** The flight whose replies come next. */
@@ -106,7 +106,7 @@ export class Pipeline {
    * cannot complete. A client that has ended its input may have failed over, so its commands are refused.
    */
   get awaitsEpoch(): boolean {
-    return this.#port.replica.isChanging && !this.throttle.hasEnded
+    return this.#port.replica.isChanging && !this.retries.hasEnded
   }
 
   /** Whether a pop is in flight, whose result may have to be put back. */
@@ -124,15 +124,21 @@ export class Pipeline {
     return this.backlog.heldBytes + this.#postponedBytes + this.#groupBytes + this.#resultBytes
   }
 
-  /** Starts the next group with the plans of the backlog. Returns null if no group may be submitted now. */
-  nextGroup(): PlanGroup | null {
-    if (this.#isDraining || this.#signal.aborted || this.#flights.length >= MAX_GROUPS) return null
-    if (this.#plans >= MAX_PLANS || this.#commandBytes >= MAX_COMMAND_BYTES) return null
-    if (this.#resultBytes + this.#expectedBytes >= MAX_RESULT_BYTES || this.throttle.isClosed) return null
+  /** Whether a group may be submitted now. */
+  get isOpen(): boolean {
+    if (this.#isDraining || this.#signal.aborted || this.#flights.length >= MAX_GROUPS) return false
+    if (this.#plans >= MAX_PLANS || this.#commandBytes >= MAX_COMMAND_BYTES) return false
+    return this.#resultBytes + this.#expectedBytes < MAX_RESULT_BYTES && !this.retries.isPaused
+  }
+
+  /** Starts the next group, for a turn of this much work, with the plans of the backlog. */
+  nextGroup(turnWork: number): PlanGroup {
     const group = new PlanGroup()
+    group.maxWork = turnWork
+    group.extraWork = this.#account.share.extraWork
     group.isRepeat = group.needsLog = this.#repeats !== null
     group.isFirst = this.#flights.length === 0
-    if (this.throttle.isActive) group.maxWork = this.throttle.initialWork
+    if (this.retries.hasRefusals) this.retries.limit(group)
     group.argumentBytes = this.#postponedBytes
     this.#postponedBytes = 0
     this.backlog.fill(group)
@@ -148,21 +154,9 @@ export class Pipeline {
     if (isFirst || plans.length > MAX_POSTPONED || argumentBytes > MAX_COMMAND_BYTES) return false
     // In the group of a write, reads that exceed the limit on results could not be repeated.
     if (this.#estimate(group) >= MAX_RESULT_BYTES) return false
-    this.#defer(group)
-    return true
-  }
-
-  /** Extends a long group of writes from the backlog, if it has its turn. Otherwise returns it there, and false. */
-  admit(group: PlanGroup): boolean {
-    const hasTurn = this.throttle.admit(group)
-    if (hasTurn) this.backlog.fill(group)
-    else this.#defer(group)
-    return hasTurn
-  }
-
-  #defer({ plans, principal, argumentBytes }: PlanGroup): void {
     this.#postponedBytes = argumentBytes
-    this.backlog.prepend(plans, principal)
+    this.backlog.prepend(plans, group.principal)
+    return true
   }
 
   /** Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait. */
@@ -240,10 +234,13 @@ export class Pipeline {
     }
     if (this.#signal.aborted) return this.#listener.guard(() => this.#undelivered.putBackIfEnded())
     if (response?.outcome === 'refused' && response.code === ErrorCode.busy && flight.group.writes) {
-      flight.isRetried = this.throttle.retries(flight.group)
+      flight.isRetried = this.retries.refused(flight.group)
     } else if (response?.outcome === 'refused' && response.code === ErrorCode.notReady) {
       flight.isRetried = this.awaitsEpoch && response.notReady !== 'paused'
-    } else if (flight === this.#flights[0]) this.throttle.refusedMs = null
+    } else if (this.retries.hasRefusals && response?.outcome === 'done' && flight.group.writes) {
+      // Behind a refused group, a group of the same stream is only deferred.
+      if (flight === this.first) this.retries.succeeded()
+    }
     // A later group would take the place of this one in the stream.
     if (flight.isRetried) this.#isDraining = true
     const bytes = response?.outcome === 'done' ? response.results.length : 0
@@ -314,7 +311,8 @@ export class Pipeline {
   /** No further reply will be sent: stops resending, and puts back what the outstanding pops remove. Idempotent. */
   abort(): void {
     this.#signal.aborted = true
-    this.throttle.cancel()
+    this.retries.cancel()
+    this.#account.share.cancel()
     this.#closeStream()
     for (const flight of this.#flights.splice(0)) {
       this.#count(flight, -1)

@@ -35,9 +35,6 @@ import { asOne, cachingBytes, type Plan, refused, replyOf } from './plan.ts'
 const MAX_COMMANDS = 4096
 const MAX_BYTES = 1 << 20
 
-/** A group that writes is closed at this {@link PlanGroup.work}, unless it gets a turn for more. */
-export const SHORT_WORK = 32 << 10
-
 /** The memory of a plan, without its arguments: its closures, its statistics and its profile. */
 export const PLAN_BYTES = 512
 
@@ -78,11 +75,14 @@ export class PlanGroup {
   argumentBytes = 0
   /** The number of arguments of all plans. */
   argumentCount = 0
-  /** The cost of the store commands, as admission control counts it, and the cost at which writes close the group. */
+  /** The predicted work of the plans, as the scheduler counts it, and the work at which the group is closed. */
   work = 0
-  maxWork = SHORT_WORK
-  /** Whether a command was so large that it was admitted before it was read. */
-  hasUpload = false
+  maxWork = Number.POSITIVE_INFINITY
+  /** See `Share.extraWork`. */
+  extraWork = 0
+  /** Whether plans that read and plans that write must not share the group, and whether they do. */
+  separatesReads = false
+  isMixed = false
   readonly plans: Plan[] = []
   readonly commands: Uint8Array[] = []
   /** The replica fills in the profile of each store command that it executes. */
@@ -100,7 +100,7 @@ export class PlanGroup {
 
   get isFull(): boolean {
     if (this.plans.length >= MAX_COMMANDS || this.#bytes >= MAX_BYTES) return true
-    return (this.work >= this.maxWork && !this.#reads) || this.plans.at(-1)?.isAlone === true
+    return this.work >= this.maxWork || this.plans.at(-1)?.isAlone === true
   }
 
   /** Whether writing the replies may take more than one turn. */
@@ -164,6 +164,8 @@ export class PlanGroup {
     if (command !== undefined) {
       if (this.isLocal && this.isFirst && plan.isLocal !== true) return false
       if (this.principal !== null && this.principal !== principal) return false
+      const isMixed = this.commands.length > 0 && plan.reads !== this.#reads
+      if (isMixed && this.separatesReads) return false
       const bytes = command.length + cachingBytes(plan)
       if (this.#bytes + bytes > 2 * MAX_BYTES && this.commands.length > 0) return false
       this.principal = principal
@@ -175,12 +177,14 @@ export class PlanGroup {
         this.commands.push(...plan.operations)
       } else this.commands.push(command)
       this.#bytes += bytes
-      this.work += bytes + COMMAND_WORK
+      this.work += bytes + this.extraWork
+      this.isMixed ||= isMixed
       this.holdsWrites ||= plan.holdsWrites === true
       this.#reads &&= plan.reads
       this.needsLog ||= !plan.reads || plan.needsLog === true || (plan.operations.length > 1 && !isDivided)
     }
     this.plans.push(plan)
+    this.work += COMMAND_WORK
     this.#planBytes += PLAN_BYTES + (plan.extraBytes ?? 0)
     this.hasPops ||= plan.isPop === true
     this.#isLong ||= plan.isLong === true

@@ -1,10 +1,14 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
-import { Scheduler } from '../../../../src/consensus/node/flow/scheduler.ts'
+import { Scheduler, Share } from '../../../../src/consensus/node/flow/scheduler.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
+import { withholdTurns } from '../../../support/turns.ts'
 
 const test = suite('the scheduler')
+
+/** Input that fills a whole slice. */
+const LONG_BYTES = 2 << 20
 
 function setUp() {
   const time = new VirtualTime()
@@ -38,16 +42,17 @@ test('time is scarce only while the replica lags and is saturated', async () => 
 })
 
 test('pipelines get a slice each second while time is scarce, and go on when the replica has caught up', async () => {
-  const { time, scheduler, pass } = setUp()
+  const { time, budget, pass } = setUp()
+  const { share } = budget.open()
   const slicesMs: number[] = []
   const slice = () => {
-    if (slicesMs.push(time.now) < 4) time.after(0, () => scheduler.add(slice))
+    if (slicesMs.push(time.now) < 5 && share.ask(LONG_BYTES, slice) > 0) slice()
   }
   await pass(200)
-  scheduler.add(slice)
+  slice()
   await pass(2500)
   await pass(2000, { isLagging: false })
-  assert.equal(slicesMs, [1000, 2000, 2710, 2710])
+  assert.equal(slicesMs.slice(1), [200, 1000, 2000, 2710])
 })
 
 test('large replies take turns while time is scarce, although memory is not', async () => {
@@ -66,27 +71,97 @@ test('large replies take turns while time is scarce, although memory is not', as
   assert.equal([grantsMs, budget.hasReplyRoom], [[1000, 1710, 1710], true])
 })
 
-test('waiting replies that take long to build leave two thirds of the time to other work', async () => {
-  const time = new VirtualTime()
-  let busyUntilMs = 0
-  const now = () => Math.max(time.now, busyUntilMs)
-  const after = (ms: number, act: () => void) => time.after(now() - time.now + ms, act)
-  const clock = { now, after, soon: (act: () => void) => after(0, act) }
-  const budget = new MemoryBudget({ requestTimeoutMs: 2000, clock })
-  const full = budget.holdReply(budget.limitBytes)
-  const startsMs: number[] = []
-  for (const buildMs of [200, 1, 1, 2000, 1]) {
-    const build = () => {
-      startsMs.push(now())
-      busyUntilMs = now() + buildMs
-      room.close()
-    }
-    // After a long command, a replica starts no other for two iterations.
-    const room = budget.reserveReply(() => clock.soon(() => clock.soon(() => clock.soon(build))))
+/** Starts a connection that always has more commands of this size and metered work. Each response takes 1 ms. */
+function startHeavy({ time, budget }: ReturnType<typeof setUp>, bytes: number, meteredNs: number) {
+  const { share } = budget.open()
+  const turnsMs: number[] = []
+  const ask = () => share.ask(LONG_BYTES, run) > 0 && run()
+  const run = () => {
+    turnsMs.push(time.now)
+    const charge = share.submitted(bytes, 1)
+    time.after(1, () => {
+      share.meteredNs += meteredNs
+      charge(10)
+      ask()
+    })
   }
-  full.close()
-  await time.run(10_000)
-  assert.equal(startsMs, [0, 600, 601, 602, 3602])
+  ask()
+  return turnsMs
+}
+
+test('heavy connections get about equal work, be it that of their requests or of their execution', async () => {
+  const context = setUp()
+  const turns = [1, 2, 3, 4, 5].flatMap(() => [startHeavy(context, 1e6, 0), startHeavy(context, 10, 32e6)])
+  await context.time.run(2000)
+  const [large, slow] = turns.map(({ length }) => length) as [number, number]
+  assert.ok(large > 2.5 * slow && large < 5 * slow, `${large} and ${slow} turns`)
+})
+
+test('a connection with a large debt still gets a turn each second', async () => {
+  const context = setUp()
+  for (let count = 0; count < 10; count++) startHeavy(context, 1e6, 0)
+  const turnsMs = startHeavy(context, 10, 1e12)
+  await context.time.run(5500)
+  assert.is(turnsMs.length, 6)
+})
+
+test('a light connection never waits, and a newcomer that is taken for heavy waits for no crowd', async () => {
+  const context = setUp()
+  const { share: light } = context.budget.open()
+  light.submitted(100, 1)(10)
+  for (let count = 0; count < 500; count++) startHeavy(context, 10, 20e6)
+  await context.time.run(700)
+  assert.ok(light.ask(100, assert.unreachable) > 0)
+  let turnMs = 0
+  const onTurn = () => {
+    turnMs = context.time.now
+  }
+  assert.is(context.budget.open().share.ask(100, onTurn), 0)
+  await context.time.run(710)
+  assert.ok(turnMs >= 700)
+})
+
+test('without room, each connection runs a command each second, whatever its debt', async () => {
+  const { time, budget } = setUp()
+  withholdTurns(budget)
+  const counts = [0, 0, 0]
+  for (const at of counts.keys()) {
+    const { share } = budget.open()
+    share.finish = at * 1e9
+    const run = () => {
+      counts[at] = (counts[at] as number) + 1
+      share.ask(LONG_BYTES, run)
+    }
+    share.ask(LONG_BYTES, run)
+  }
+  await time.run(5500)
+  assert.equal(counts, [5, 5, 5])
+})
+
+test('a connection becomes light again after two cheap requests, also if its port serves them by itself', () => {
+  for (const isSubmitted of [true, false]) {
+    const { share } = setUp().budget.open()
+    share.meteredNs = 5e6
+    share.submitted(30, 1)(10)
+    const areHeavy = [0, 1, 2].map(() => {
+      assert.ok(share.ask(30, assert.unreachable) > 0)
+      if (isSubmitted) share.submitted(30, 1)(10)
+      return share.isHeavy
+    })
+    assert.equal(areHeavy, [true, true, false])
+  }
+})
+
+test('work in flight that leaves the replica idle does not keep the other connections waiting', async () => {
+  const context = setUp()
+  const { share: stuck } = context.budget.open()
+  stuck.ask(LONG_BYTES, () => {})
+  stuck.submitted(LONG_BYTES, 1)
+  const turnsMs = startHeavy(context, 10, 0)
+  await context.pass(200, { isLagging: false })
+  assert.equal(turnsMs, [])
+  await context.pass(200, { isLagging: false, idleShare: 1 })
+  assert.ok(turnsMs.length >= 9, `${turnsMs}`)
 })
 
 for (const [name, taskMs, connections, expected] of [
@@ -105,8 +180,9 @@ for (const [name, taskMs, connections, expected] of [
       after: () => assert.unreachable(),
     })
     const iterations: number[] = []
+    new Share(scheduler).ask(LONG_BYTES, assert.unreachable)
     for (const _ of expected) {
-      scheduler.add(() => {
+      new Share(scheduler).ask(32 << 10, () => {
         iterations.push(iteration)
         nowMs += taskMs
       })

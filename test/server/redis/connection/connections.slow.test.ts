@@ -8,6 +8,7 @@ import { type RedisOptions, type RedisServer, serveRedis } from '../../../../src
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { rejects } from '../../../support/throws.ts'
 import { assertWithin } from '../../../support/time-limits.ts'
+import { withholdTurns } from '../../../support/turns.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
 
@@ -45,10 +46,8 @@ test.after(async () => {
 
 test('a connection that is reset while it is paused is released before its turn', async () => {
   const { budget } = requestsOf(replicas.replica(0))
-  const { scheduler } = budget
-  const { add } = scheduler
   const holdsInput = () => budget.metrics.budgetUsedBytes > 1 << 20
-  Object.assign(scheduler, { isOpen: false, add: () => {} })
+  const release = withholdTurns(budget)
   try {
     const socket = connect((servers[0] as RedisServer).port, '127.0.0.1').on('error', () => {})
     socket.write(Buffer.alloc(6 << 20, 'ping\r\n'))
@@ -59,7 +58,7 @@ test('a connection that is reset while it is paused is released before its turn'
     socket.resetAndDestroy()
     await until(() => !holdsInput(), 'the release of the input')
   } finally {
-    Object.assign(scheduler, { isOpen: true, add })
+    release()
   }
 })
 

@@ -201,6 +201,7 @@ export class AppliedReads {
     const allowance = this.#maxAllowances.of(requester)
     const trial = isTrial ? trialOf(allowance, this.#budget.smallBytes) : null
     results.beginGroup((trial ?? allowance).reply, requester.profiles)
+    const share = requester.account?.share
     this.work = 0
     while (reader.next() && !results.hasFailedTrial) {
       this.#prefetcher.step()
@@ -209,6 +210,10 @@ export class AppliedReads {
       if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {
         const work = results.read(this.#machine, bytes, commandStart, commandEnd, allowance, 0, trial)
         this.work += work
+        if (share !== undefined) {
+          share.meteredNs += work
+          share.meteredCommands++
+        }
         if (work > LARGE_READ_WORK) this.#isBusy = true
       } else results.add(Status.crowded, NOTHING)
     }

@@ -74,7 +74,8 @@ export class Proposals implements TurnPart {
       const { bytes, flightMs } = this.proposer.room
       return { bytes: Math.min(bytes, MAX_WAITING_BYTES / 2) - this.#waitingBytes, flightMs }
     }
-    memoryBudget.pipelines.room = () => this.#queue.pipelineRoom
+    const { peers } = options.forwarding.steering
+    memoryBudget.scheduler.room = () => ({ work: this.#queue.pipelineRoom, roundTripMs: peers.floorMs })
     this.#allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants, options.workCredit)
     this.#resends = new Resends({
       ...options,
@@ -194,7 +195,7 @@ export class Proposals implements TurnPart {
     reports: GroupReports,
     nowMs: number,
   ): void {
-    const { growths, halts, profiles } = reports
+    const { growths, halts, profiles, works, counts } = reports
     if (!ofClients) return entries[0]?.respondAll({ outcome: 'done', results })
     for (let i = 0, at = 0, groupAt = 0; i < entries.length; i++) {
       const entry = entries[i] as Entry
@@ -203,6 +204,11 @@ export class Proposals implements TurnPart {
       const growth = growths[i] ?? 0
       const halt = halts.size === 0 ? undefined : halts.get(i)
       this.#allowances.release(entry, growth)
+      const share = entry.requester.account?.share
+      if (share !== undefined) {
+        share.meteredNs += works[i] ?? 0
+        share.meteredCommands += counts[i] ?? 0
+      }
       if (entry.requester.profiles !== undefined) entry.addProfiles(profiles[i] ?? [])
       if (entry.remainder === null && halt === undefined) {
         this.#resends.completed(entry, size)

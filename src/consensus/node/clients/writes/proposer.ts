@@ -18,7 +18,7 @@ import { Forwarder, type ForwardingOptions } from './conflicts/forwarder.ts'
 import { HeldBatches } from './conflicts/held-batches.ts'
 import type { Entry } from './groups/entry.ts'
 
-const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [] }
+const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [], works: [], counts: [] }
 
 export const BUSY = { outcome: 'refused', code: ErrorCode.busy, message: 'too many commands are waiting' } as const
 

@@ -6,7 +6,6 @@ import type { GroupAllowance } from '../../../../execution/allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import { REPLICA_ITSELF } from '../../../base/requests.ts'
 import type { Admission } from '../../../flow/admission.ts'
-import type { WriteRoom } from '../../../flow/uploads.ts'
 import { Entry } from '../groups/entry.ts'
 import { BatchBuilder, type BatchBuilderOptions, type FullBatch } from './batching.ts'
 import { blockedKeys } from './blocked-keys.ts'
@@ -72,6 +71,7 @@ interface QueueParts {
     readonly isEmpty: boolean
     readonly isSteering: boolean
     readonly admission: Admission
+    readonly pipelineRoom: number
     readonly batches: readonly QueuedBatch[]
     split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[]
     add(queued: QueuedBatch): void
@@ -123,9 +123,10 @@ export class BatchQueue {
     return this.#closed[0]?.order ?? Number.POSITIVE_INFINITY
   }
 
-  /** Held batches do not count, so a contended key does not stall the pipelines on other keys. */
-  get pipelineRoom(): WriteRoom {
-    return this.#admission.pipelineRoom(this.#closedWork + this.#builder.work)
+  /** The route of unparsed input is unknown, so it must fit among the free batches and among the held ones. */
+  get pipelineRoom(): number {
+    const room = Math.min(this.#admission.pipelineRoom(this.#closedWork), this.#parts.held.pipelineRoom)
+    return room - this.#builder.work
   }
 
   /** Whether a new group would wait here for too long. */

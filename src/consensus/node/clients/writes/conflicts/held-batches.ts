@@ -75,6 +75,11 @@ export class HeldBatches {
     this.#forwarding = new Pacer(options)
   }
 
+  /** See `Admission.pipelineRoom`. */
+  get pipelineRoom(): number {
+    return this.admission.pipelineRoom(this.#work)
+  }
+
   /** Whether a new batch may be held although it interferes with nothing in flight. */
   get isSteering(): boolean {
     const { steering, clock } = this.#options

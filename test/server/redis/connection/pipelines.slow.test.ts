@@ -1,10 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { SimulatedCrowd } from '../../../flood/simulated/crowd.ts'
 import { withBusySites } from '../../../flood/simulated/flood.ts'
 import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { openAccounts } from '../../../support/accounts.ts'
 import { CLOSED } from '../../../support/sites/site-connection.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import { withholdTurns } from '../../../support/turns.ts'
 
 const test = suite('long pipelines are slowed down, and not refused')
 
@@ -46,41 +48,25 @@ test('pipelines that contend for one key at two sites are each applied once', ()
   withBusySites(
     80,
     async (cluster) => {
-      const pipelines = times(32, () => times<RedisCommand>(500, () => ['rpush', 'jobs', KB]))
+      const pipelines = times(48, () => times<RedisCommand>(500, () => ['rpush', 'jobs', KB]))
       assert.equal(await errorsOf(cluster, pipelines, cluster.sites.slice(0, 2)), [])
-      assert.is(await cluster.sites[0].redis().call('llen', 'jobs'), 32 * 500)
+      assert.is(await cluster.sites[0].redis().call('llen', 'jobs'), 48 * 500)
     },
     ROOMY,
   ))
 
-/** Takes all room from long pipelines, until the returned function is called. */
-async function closeWindow(site: Site): Promise<() => void> {
-  const { pipelines } = site.runner.shared.memoryBudget
-  const { room } = pipelines
-  const other = site.redis()
-  pipelines.room = () => ({ bytes: 0, flightMs: 0 })
-  // This one stays at the head of the queue, which is admitted now and then even without room.
-  const head = { isWaiting: false }
-  pipelines.waiting.set(head, () => {})
-  assert.is(await other.call('set', 'short', 'x'), 'OK')
-  other.reset()
-  return () => {
-    pipelines.waiting.delete(head)
-    pipelines.room = room
-    pipelines.advance()
-  }
-}
+const closeWindow = ({ runner }: Site) => withholdTurns(runner.shared.memoryBudget)
 
-test('without room, a pipeline runs one command each second, and a short request or a read does not wait', () =>
+test('without room, a pipeline runs one command each second, and a light client does not wait', () =>
   withSites(async ({ sites: [site], sleep }) => {
-    const open = await closeWindow(site)
+    const open = closeWindow(site)
     const [loader, other] = [site.redis(), site.redis()]
     const loading = loader.pipeline(times(1000, () => ['incr', 'n']))
     const counts: number[] = []
     for (const ms of [500, 1000, 1000])
       counts.push(await sleep(ms).then(async () => Number(await other.call('get', 'n'))))
     assert.equal(counts, [0, 1, 2])
-    for (const commands of [sets('k', 10), times<RedisCommand>(1000, () => ['get', 'short'])]) {
+    for (const commands of [sets('k', 10), times<RedisCommand>(10, () => ['get', 'short'])]) {
       assert.ok((await site.cost(() => other.pipeline(commands))).roundTrips < 2)
     }
     open()
@@ -94,7 +80,7 @@ for (const [what, commands] of [
   for (const how of ['end', 'reset'] as const) {
     test(`a waiting ${what} does not overwrite what its client writes elsewhere after it gave up: ${how}`, () =>
       withSites(async ({ sites: [site, other], sleep }) => {
-        const open = await closeWindow(site)
+        const open = closeWindow(site)
         const loader = site.redis()
         void loader.pipeline(commands)
         await sleep(700)
@@ -110,7 +96,7 @@ for (const [what, commands] of [
 
 test('a client that half-closes behind its pipeline gets all replies', () =>
   withSites(async ({ sites: [site], sleep }) => {
-    const open = await closeWindow(site)
+    const open = closeWindow(site)
     const loader = site.redis()
     const loading = loader.pipeline(sets('k', 200))
     loader.end()
@@ -120,7 +106,7 @@ test('a client that half-closes behind its pipeline gets all replies', () =>
 
 test('an outage discards the input that waits', () =>
   withSites(async ({ sites: [site, other], sleep }) => {
-    const open = await closeWindow(site)
+    const open = closeWindow(site)
     const loading = site.redis().pipeline(sets('k', 200))
     await sleep(100)
     site.process.pause()
@@ -160,11 +146,12 @@ test('a short request is refused at once, and a pipeline after 5 s without progr
     }
   }))
 
-test('a pipeline whose start arrives alone is retried, also long after an earlier one was refused', () =>
+test('a pipeline whose start arrives alone is retried, also 5 s after an earlier one was refused', () =>
   withSites(async ({ sites: [site], sleep }) => {
     const loader = site.redis()
     refuse(site, () => true)
     await loader.pipeline(sets('k', 100))
+    await sleep(5000)
     const parts = [loader.pipeline(sets('a', 14)), sleep(2).then(() => loader.pipeline(sets('b', 300)))]
     await sleep(150)
     refuse(site, () => false)
@@ -182,6 +169,91 @@ test('a refused pipeline is not retried for a client that has closed its connect
     refuse(site, () => false)
     await sleep(2000)
     assert.is(await site.redis().call('exists', 'k/0', 'k/99'), 0)
+  }))
+
+/** Makes the replica refuse only writes, as a full journal does. */
+function fillJournal({ runner }: Site): (isFull: boolean) => void {
+  let isFull = true
+  Object.defineProperty(runner.member.limits, 'isJournalFull', { get: () => isFull, set: () => {} })
+  return (value) => {
+    isFull = value
+  }
+}
+
+const isRefusal = (reply: unknown) => JSON.stringify(reply).includes('TRYAGAIN')
+
+for (const roundTripMs of [1, 80]) {
+  test(`refused writes delay the reads of their connection for 5 s only, and fail none: ${roundTripMs} ms`, () =>
+    withBusySites(roundTripMs, async ({ sites: [site], sleep }) => {
+      const shared = site.redis()
+      const setFull = fillJournal(site)
+      const [writes, reads] = [[] as Promise<unknown>[], [] as Promise<readonly [unknown, number]>[]]
+      for (let tick = 0; tick < 120; tick++) {
+        if (tick % 10 === 0) writes.push(shared.call('set', 'k', KB.repeat(4)))
+        const sentMs = site.process.now()
+        reads.push(shared.call('get', 'k0').then((reply) => [reply, site.process.now() - sentMs]))
+        await sleep(100)
+      }
+      const replies = await Promise.all(reads)
+      assert.equal([...new Set(replies.map(([reply]) => reply))], ['x'])
+      assert.equal(
+        replies.slice(60).filter(([, ms]) => ms > 500),
+        [],
+      )
+      assert.ok((await Promise.all(writes)).every(isRefusal))
+      setFull(false)
+      assert.is(await shared.call('set', 'k', KB.repeat(4)), 'OK')
+      // After that success, the connection's writes are retried again.
+      setFull(true)
+      void sleep(1000).then(() => setFull(false))
+      assert.is(await shared.call('set', 'k', KB.repeat(4)), 'OK')
+    }))
+}
+
+test('a short write that is refused takes no read of its group with it', () =>
+  withSites(async ({ sites: [site] }) => {
+    fillJournal(site)
+    const replies = await site.redis().pipeline([['exists', 'k'], ...sets('k', 1, 'x'), ['exists', 'k']])
+    assert.equal([replies[0], isRefusal(replies[1]), replies[2]], [0, true, 0])
+  }))
+
+for (const how of ['refused', 'waiting'] as const) {
+  test(`a ${how} pipeline of 1.5 MB does not overwrite what its client writes elsewhere after it has closed`, () =>
+    withSites(async ({ sites: [site, other], sleep }) => {
+      const release = how === 'refused' ? fillJournal(site) : closeWindow(site)
+      const loader = site.redis()
+      void loader.pipeline(sets('k', 1500))
+      await sleep(3000)
+      loader.end()
+      await other.redis().pipeline(sets('k', 100, 'new'))
+      release(false)
+      await sleep(3000)
+      const values = await other.redis().pipeline(times(100, (at) => ['get', `k/${at}`]))
+      assert.equal([...new Set(values)], ['new'])
+    }))
+}
+
+test('after one expensive read, a lock renewal waits for about a second at most beside a crowd of producers', () =>
+  withBusySites(1, async ({ sites: [site], sleep }) => {
+    const plan = { replica: 0, port: 'redis', request: 'push', size: 10, sessions: false, client: 'reads' } as const
+    const crowd = new SimulatedCrowd(site, { ...plan, connections: 100, depth: 250 })
+    await sleep(500)
+    const worker = site.redis()
+    await worker.call('lrange', 'list', 0, -1)
+    for (let renewal = 0; renewal < 3; renewal++) {
+      const sentMs = site.process.now()
+      assert.is(await worker.call('set', 'lock', 'x'), 'OK')
+      assert.ok(site.process.now() - sentMs < 2000, `${site.process.now() - sentMs} ms`)
+    }
+    crowd.close()
+  }))
+
+test('across regions, small writes after a large one are not split into many instances', () =>
+  withSites(async ({ sites: [site] }) => {
+    const client = site.redis()
+    await client.call('set', 'large', 'x'.repeat(1 << 20))
+    const { instances } = await site.cost(() => client.pipeline(sets('k', 1000, 'x')))
+    assert.ok(instances <= 2, `${instances} instances`)
   }))
 
 test.run()
