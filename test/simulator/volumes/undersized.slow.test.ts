@@ -123,7 +123,7 @@ test('the smaller of two such volumes stops no writes while the larger completes
   assert.equal([...cluster.filled], [3])
 })
 
-test('of two equal volumes, one that refuses writes stops nobody while the other completes the quorum', async () => {
+test('of two equal volumes, one that refuses writes stops no peer while the other completes the quorum', async () => {
   for (const id of [3, 4]) {
     const cluster = await filled(5)
     for (const small of [3, 4]) cluster.restartOn(small, SMALL_MIB)

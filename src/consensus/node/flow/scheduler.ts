@@ -214,7 +214,7 @@ export class Scheduler {
     share.heavyWork -= heavyWork
     this.heavyWork -= heavyWork
     share.finish = Math.max(share.finish, this.#now) + work
-    // Work that has kept nobody waiting leaves no debt.
+    // Work that has kept no connection waiting leaves no debt.
     if (this.waiting.size === 0) this.#now = share.finish
     else this.#schedule()
   }

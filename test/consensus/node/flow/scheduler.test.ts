@@ -111,7 +111,7 @@ test('a light connection never waits, and a newcomer that is taken for heavy wai
   light.submitted(100, 1)(10)
   for (let count = 0; count < 500; count++) startHeavy(context, 10, 20e6)
   await context.time.run(700)
-  assert.ok(light.ask(100, assert.unreachable) > 0)
+  assert.ok(light.ask(100, () => assert.unreachable()) > 0)
   let turnMs = 0
   const onTurn = () => {
     turnMs = context.time.now
@@ -144,7 +144,7 @@ test('a connection becomes light again after two cheap requests, also if its por
     share.meteredNs = 5e6
     share.submitted(30, 1)(10)
     const areHeavy = [0, 1, 2].map(() => {
-      assert.ok(share.ask(30, assert.unreachable) > 0)
+      assert.ok(share.ask(30, () => assert.unreachable()) > 0)
       if (isSubmitted) share.submitted(30, 1)(10)
       return share.isHeavy
     })
@@ -180,7 +180,7 @@ for (const [name, taskMs, connections, expected] of [
       after: () => assert.unreachable(),
     })
     const iterations: number[] = []
-    new Share(scheduler).ask(LONG_BYTES, assert.unreachable)
+    new Share(scheduler).ask(LONG_BYTES, () => assert.unreachable())
     for (const _ of expected) {
       new Share(scheduler).ask(32 << 10, () => {
         iterations.push(iteration)
