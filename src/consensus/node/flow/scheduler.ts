@@ -53,6 +53,8 @@ export interface PipelineRoom {
 
 /** The share of one connection in the time of its replica. The replica charges it, and its port asks it for turns. */
 export class Share {
+  /** The predicted work of a command, beyond {@link COMMAND_WORK} and its size: its execution and its result. */
+  extraWork = 0
   /** Whether the connection was not light when it last asked for a turn. */
   isHeavy = false
   /** Called with the work of the turn that the connection waits for; null if it does not wait. */
@@ -70,17 +72,12 @@ export class Share {
   meteredCommands = 0
   readonly #scheduler: Scheduler
   #flightWork = 0
-  /** The recent work of a command beyond its size, or null before the first response. */
-  #extraWork: number | null = null
+  /** Whether nothing is known about the commands of the connection yet. */
+  #isNewcomer = true
   #lastCommands = 1
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler
-  }
-
-  /** The predicted work of a command, beyond {@link COMMAND_WORK} and its size: its execution and its result. */
-  get extraWork(): number {
-    return this.#extraWork ?? this.#scheduler.newcomerWork
   }
 
   /**
@@ -90,11 +87,13 @@ export class Share {
    * @param count the number of commands in the input, if it is known
    */
   ask(bytes: number, onTurn: (work: number) => void, count?: number): number {
-    if (this.isUnused) this.#extraWork = Math.floor(this.extraWork / DECAY)
-    this.isUnused = false
+    if (this.isUnused) {
+      this.extraWork = Math.floor(this.extraWork / DECAY)
+      this.isUnused = this.#isNewcomer = false
+    } else if (this.#isNewcomer) this.extraWork = this.#scheduler.newcomerWork
     const commands =
       count ?? Math.max(Math.min(this.#lastCommands, bytes / MIN_COMMAND_BYTES), bytes / MAX_COMMAND_BYTES, 1)
-    this.inputWork = bytes + commands * (COMMAND_WORK + (this.#extraWork ?? this.#scheduler.newcomerWork))
+    this.inputWork = bytes + commands * (COMMAND_WORK + this.extraWork)
     this.isHeavy = this.#flightWork + this.inputWork > LIGHT_WORK
     if (this.isHeavy) return this.#scheduler.ask(this, onTurn)
     if (this.onTurn !== null) this.cancel()
@@ -111,7 +110,7 @@ export class Share {
   submitted(bytes: number, commands: number): (resultBytes: number) => void {
     const scheduler = this.#scheduler
     const knownWork = bytes + commands * COMMAND_WORK
-    const work = knownWork + commands * (this.#extraWork ?? scheduler.newcomerWork)
+    const work = knownWork + commands * this.extraWork
     const heavyWork = this.isHeavy ? work : 0
     this.isUnused = false
     this.#lastCommands = commands
@@ -125,8 +124,9 @@ export class Share {
       if (resultBytes > 0) {
         // The size of a command predicts its own work, and not that of smaller commands after it.
         const usual = Math.ceil(Math.max(extraWork - bytes, 0) / (this.meteredCommands || commands || 1))
-        if (this.#extraWork === null) scheduler.newcomerWork = Math.floor((3 * scheduler.newcomerWork + usual) / 4)
-        this.#extraWork = Math.max(usual, Math.floor((this.#extraWork ?? 0) / DECAY))
+        if (this.#isNewcomer) scheduler.newcomerWork = Math.floor((3 * scheduler.newcomerWork + usual) / 4)
+        this.extraWork = this.#isNewcomer ? usual : Math.max(usual, Math.floor(this.extraWork / DECAY))
+        this.#isNewcomer = false
       }
       this.meteredNs = this.meteredCommands = 0
       if (heavyWork > 0 || extraWork > LIGHT_WORK) scheduler.charge(this, knownWork + extraWork, heavyWork)
