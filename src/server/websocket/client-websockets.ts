@@ -121,6 +121,8 @@ class ClientConnection {
     this.principal = principal
     const pinnedBytes = () => this.#outputBytes + (this.#isPaused ? 0 : this.inputBytes)
     this.account = budget.open({ extraBytes: socket.isSecure === true ? TLS_BYTES : 0, pinnedBytes, disconnect })
+    // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
+    this.account.share.isNewcomer = false
   }
 
   get #outputBytes(): number {

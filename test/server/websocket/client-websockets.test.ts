@@ -13,6 +13,7 @@ import { type Authenticator, ClientWebSockets } from '../../../src/server/websoc
 import { putCommand } from '../../../src/store/encoding/commands.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { suite } from '../../support/suite.ts'
+import { withholdTurns } from '../../support/turns.ts'
 
 const test = suite('the time and the memory that client WebSockets take')
 
@@ -88,6 +89,14 @@ test('a crowd takes turns, each connection in order, and a light client passes i
     })
     assert.equal(iterations, ['s1 b1 b2', 's1 a3 b3', 's1 a4'])
     assert.equal([...port.paused], [])
+  }))
+
+test('the first small request of a client needs no turn, however expensive other newcomers were', () =>
+  withPort((port, { budget }) => {
+    withholdTurns(budget)
+    budget.scheduler.newcomerWork = 30e6
+    port.connect('s')(1, 1)
+    assert.equal(port.submitted, ['s1'])
   }))
 
 test('a pending request does not retain its frame, which the budget does not count', () =>

@@ -55,6 +55,8 @@ export interface PipelineRoom {
 export class Share {
   /** The predicted work of a command, beyond {@link COMMAND_WORK} and its size: its execution and its result. */
   extraWork = 0
+  /** Whether recent newcomers predict the commands of the connection, because none of its own is known yet. */
+  isNewcomer = true
   /** Whether the connection was not light when it last asked for a turn. */
   isHeavy = false
   /** Called with the work of the turn that the connection waits for; null if it does not wait. */
@@ -72,8 +74,6 @@ export class Share {
   meteredCommands = 0
   readonly #scheduler: Scheduler
   #flightWork = 0
-  /** Whether nothing is known about the commands of the connection yet. */
-  #isNewcomer = true
   #lastCommands = 1
 
   constructor(scheduler: Scheduler) {
@@ -89,8 +89,8 @@ export class Share {
   ask(bytes: number, onTurn: (work: number) => void, count?: number): number {
     if (this.isUnused) {
       this.extraWork = Math.floor(this.extraWork / DECAY)
-      this.isUnused = this.#isNewcomer = false
-    } else if (this.#isNewcomer) this.extraWork = this.#scheduler.newcomerWork
+      this.isUnused = this.isNewcomer = false
+    } else if (this.isNewcomer) this.extraWork = this.#scheduler.newcomerWork
     const commands =
       count ?? Math.max(Math.min(this.#lastCommands, bytes / MIN_COMMAND_BYTES), bytes / MAX_COMMAND_BYTES, 1)
     this.inputWork = bytes + commands * (COMMAND_WORK + this.extraWork)
@@ -124,9 +124,9 @@ export class Share {
       if (resultBytes > 0) {
         // The size of a command predicts its own work, and not that of smaller commands after it.
         const usual = Math.ceil(Math.max(extraWork - bytes, 0) / (this.meteredCommands || commands || 1))
-        if (this.#isNewcomer) scheduler.newcomerWork = Math.floor((3 * scheduler.newcomerWork + usual) / 4)
-        this.extraWork = this.#isNewcomer ? usual : Math.max(usual, Math.floor(this.extraWork / DECAY))
-        this.#isNewcomer = false
+        if (this.isNewcomer) scheduler.newcomerWork = Math.floor((3 * scheduler.newcomerWork + usual) / 4)
+        this.extraWork = this.isNewcomer ? usual : Math.max(usual, Math.floor(this.extraWork / DECAY))
+        this.isNewcomer = false
       }
       this.meteredNs = this.meteredCommands = 0
       if (heavyWork > 0 || extraWork > LIGHT_WORK) scheduler.charge(this, knownWork + extraWork, heavyWork)
