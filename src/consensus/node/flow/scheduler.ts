@@ -214,6 +214,8 @@ export class Scheduler {
     share.heavyWork -= heavyWork
     this.heavyWork -= heavyWork
     share.finish = Math.max(share.finish, this.#now) + work
+    // A long request has filled an iteration of the event loop, so connections get as much time to be accepted.
+    if (work > SLICE_WORK) this.#acceptUntilMs = this.#clock.now() + Math.min(work / WORK_PER_MS, SCARCE_MS)
     // Work that has kept no connection waiting leaves no debt.
     if (this.waiting.size === 0) this.#now = share.finish
     else this.#schedule()
@@ -319,7 +321,8 @@ export class Scheduler {
       const doneMs = this.#clock.now()
       if (doneMs < endMs && this.#spentWork < SLICE_WORK) continue
       // A turn cannot be interrupted, so waiting connections get the time by which it has overrun a whole slice.
-      this.#acceptUntilMs = doneMs + Math.min(doneMs - startMs - SLICE_MS, SCARCE_MS)
+      const overrunMs = Math.min(doneMs - startMs - SLICE_MS, SCARCE_MS)
+      this.#acceptUntilMs = Math.max(this.#acceptUntilMs, doneMs + overrunMs)
       break
     }
     return true

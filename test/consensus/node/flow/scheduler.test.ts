@@ -192,4 +192,19 @@ for (const [name, taskMs, connections, expected] of [
   })
 }
 
+test('after a request with a large reply, waiting connections are accepted for as long as its work takes', () => {
+  let [nowMs, turnMs] = [0, 0]
+  const due: (() => void)[] = []
+  const soon = (action: () => void) => void due.push(action)
+  const scheduler = new Scheduler({ now: () => nowMs, accepted: () => nowMs, soon, after: () => assert.unreachable() })
+  const reader = new Share(scheduler)
+  reader.ask(LONG_BYTES, () => {})
+  reader.submitted(30, 1)(25e6)
+  reader.ask(30, () => {
+    turnMs = nowMs
+  })
+  for (nowMs++; due.length > 0; nowMs++) for (const action of due.splice(0)) action()
+  assert.is(turnMs, 201)
+})
+
 test.run()
