@@ -59,6 +59,9 @@ const SEND_BELOW_BYTES = 64 << 10
 /** An idle client is pinged first; its connection is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
+/** Until its first response, a client needs no turn for this much in flight: a few small requests. */
+const NEWCOMER_BYTES = 4 << 10
+
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
 export const CLIENT_SOCKET_OPTIONS: SocketOptions = {
@@ -121,8 +124,6 @@ class ClientConnection {
     this.principal = principal
     const pinnedBytes = () => this.#outputBytes + (this.#isPaused ? 0 : this.inputBytes)
     this.account = budget.open({ extraBytes: socket.isSecure === true ? TLS_BYTES : 0, pinnedBytes, disconnect })
-    // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
-    this.account.share.isNewcomer = false
   }
 
   get #outputBytes(): number {
@@ -267,7 +268,10 @@ export class ClientWebSockets {
 
   /** Returns whether the next message may be handled now. If not, it must be deferred. */
   #hasTurn(connection: ClientConnection, { length }: Uint8Array): boolean {
-    return connection.account.share.ask(length, () => this.#handleDeferred(connection)) > 0
+    const { share } = connection.account
+    // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
+    if (share.isNewcomer && connection.inFlightBytes + length <= NEWCOMER_BYTES) return true
+    return share.ask(length, () => this.#handleDeferred(connection)) > 0
   }
 
   /** Handles the deferred message whose turn it is, and the later ones until one must wait. */
