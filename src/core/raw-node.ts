@@ -29,6 +29,7 @@ import {
 } from './engine/footprint.ts'
 import type { Effect, Keys, RawNodeOptions, RawNodeStatus } from './host.ts'
 import { contradiction } from './protocol/assert.ts'
+import { RAW_NODE_VERSION } from './protocol/cluster-version.ts'
 import { initialMembership, type Membership } from './protocol/membership.ts'
 import { isCoreMessage, type Message } from './protocol/messages.ts'
 import { emptySnapshotHead, type SnapshotPart } from './protocol/snapshot.ts'
@@ -111,7 +112,8 @@ export class RawNode {
     checkOptions(options)
     const { cluster, id, engine, records, clock } = options
     this.#options = { ...options, records: [] }
-    this.#members = initialMembership(Array.from({ length: engine.replicas }, (_, member) => `${member}`))
+    const addresses = Array.from({ length: engine.replicas }, (_, member) => `${member}`)
+    this.#members = initialMembership(addresses, { clusterVersion: RAW_NODE_VERSION })
     this.#codec = new PacketCodec(cluster, engine.replicas, id)
     this.#startMs = clock()
     const log = sinceLastSnapshot(Array.from(records, (bytes) => this.#codec.decode(bytes, 'record')))

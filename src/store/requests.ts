@@ -7,6 +7,7 @@ type LocalKeys = Pick<
   | 'calls'
   | 'databases'
   | 'expiredKeys'
+  | 'format'
   | 'has'
   | 'liveBytes'
   | 'profiler'

@@ -6,6 +6,7 @@ import { CommandMaker, Lane, Latencies, zipfian } from '../../src/cli/bench/load
 import type { BenchResult } from '../../src/cli/bench/run.ts'
 import type { Connection } from '../../src/client/connection.ts'
 import { GroupReader } from '../../src/consensus/execution/group-reader.ts'
+import { LATEST_FORMAT } from '../../src/store/base/format.ts'
 import { checkCommand } from '../../src/store/commands/operations.ts'
 import { killAllCli, runCli, withFolder } from '../support/cli.ts'
 import { freshSeed, Random } from '../support/random.ts'
@@ -155,7 +156,7 @@ test('groups of any size are valid, and have the requested share of conflicts', 
     reader.open(bytes, 0)
     assert.equal([reader.count, reader.first, reader.session(), reader.end], [count, first, 'bench', bytes.length])
     while (reader.next()) {
-      checkCommand(bytes, reader.commandStart, reader.commandEnd, null)
+      checkCommand(bytes, reader.commandStart, reader.commandEnd, null, LATEST_FORMAT)
       const command = bytes.subarray(reader.commandStart, reader.commandEnd)
       assert.is(command.length, 4 + 8 + 5)
       all++

@@ -1,10 +1,11 @@
 import { concatenated, isBytes, readU32, readU64, writeU32, writeU64 } from '../base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../base/errors.ts'
+import { RAW_NODE_VERSION } from '../protocol/cluster-version.ts'
 import type { Membership } from '../protocol/membership.ts'
 import type { SnapshotHead, SnapshotPart } from '../protocol/snapshot.ts'
 import { decodeCoreSnapshot, encodeCoreSnapshot } from './core-snapshot.ts'
 import { crc32 } from './frame.ts'
-import { FORMAT_VERSION, malformed } from './primitives/limits.ts'
+import { malformed } from './primitives/limits.ts'
 
 /**
  * A packet is a message or a record of a `RawNode`. It identifies itself, because the host has no handshake and no data
@@ -56,7 +57,7 @@ export class PacketCodec {
 
   encode({ kind, to, epoch, number }: Omit<Packet, 'from' | 'body'>, body: readonly Uint8Array[]): Uint8Array {
     const bytes = concatenated(body, HEADER_BYTES)
-    writeU32(bytes, 4, FORMAT_VERSION)
+    writeU32(bytes, 4, RAW_NODE_VERSION.format)
     writeU32(bytes, 8, this.#cluster)
     bytes.set([this.#members, kind, this.#id, to], 12)
     writeU32(bytes, 16, epoch)
@@ -75,8 +76,8 @@ export class PacketCodec {
     if (bytes.length < HEADER_BYTES || crc32(bytes.subarray(4)) !== readU32(bytes, 0))
       throw invalid(unreadable, 'checksum mismatch')
     const format = readU32(bytes, 4)
-    if (format !== FORMAT_VERSION)
-      throw invalid(ErrorCode.wrongFormat, `must have format ${FORMAT_VERSION}, got ${format}`)
+    if (format !== RAW_NODE_VERSION.format)
+      throw invalid(ErrorCode.wrongFormat, `must have format ${RAW_NODE_VERSION.format}, got ${format}`)
     const [members, kind = 0, from = 0, to = 0] = bytes.subarray(12, 16)
     if (readU32(bytes, 8) !== this.#cluster || members !== this.#members)
       throw invalid(foreign, 'it belongs to a cluster with another name or size')

@@ -3,7 +3,7 @@
  * the behavior of the key-value store's commands, including scripts. A binary supports clusters from
  * {@link OLDEST_MEMBER_FORMAT} up to this version (`docs/internals/formats.md`).
  */
-export const FORMAT_VERSION = 13
+export const FORMAT_VERSION = 14
 
 /** The oldest format version in which this binary can be a member. */
 export const OLDEST_MEMBER_FORMAT = 13
@@ -24,6 +24,9 @@ export interface ClusterVersion {
 
 /** The version of a cluster in which all members run this binary, with a state machine that declares no version. */
 export const OWN_CLUSTER_VERSION: ClusterVersion = { format: FORMAT_VERSION, machine: 0 }
+
+/** The last format that changed what a `RawNode` sends or stores. It has no upgrade, so it ignores later ones. */
+export const RAW_NODE_VERSION: ClusterVersion = { format: 13, machine: 0 }
 
 /** The version of a replica that does not belong to a cluster yet. */
 export const MIN_CLUSTER_VERSION: ClusterVersion = { format: OLDEST_MEMBER_FORMAT, machine: 0 }

@@ -20,7 +20,7 @@ import type { RedisCommand } from './planning/call.ts'
 import { checkRun, Forbidden } from './planning/permission.ts'
 import { slotOfCall } from './planning/routing.ts'
 import { lua } from './scripting/lua.ts'
-import { type ScriptMessage, withMessages } from './scripting/script-messages.ts'
+import { receiversOf, type ScriptMessage, withMessages } from './scripting/script-messages.ts'
 
 const TOO_LARGE = `ERR argument too large: must be at most ${MAX_VALUE_BYTES} bytes`
 
@@ -42,11 +42,12 @@ export class RedisScripts implements ScriptRunner {
   }
 
   run(script: SentScript, calls: ScriptCalls, { text, name }: Source): ScriptResult {
-    const run: Run = { script, calls, messages: [] }
+    const keys = script.keys.map((key) => shownKey(script.database, key) ?? key)
+    const run: Run = { script, keys, calls, messages: [] }
     const { reply, isAborted } = lua().run({
       text,
       name,
-      keys: script.keys.map((key) => shownKey(script.database, key) ?? key),
+      keys,
       args: script.args,
       seed: script.seed,
       version: script.version,
@@ -59,6 +60,8 @@ export class RedisScripts implements ScriptRunner {
 /** One run of a script. */
 interface Run {
   readonly script: SentScript
+  /** The entries of `KEYS`. */
+  readonly keys: readonly Uint8Array[]
   readonly calls: ScriptCalls
   /** The published messages. Every replica runs the script, but only the client's replica sends them. */
   readonly messages: ScriptMessage[]
@@ -68,7 +71,7 @@ const out = new RespWriter({ isMetered: true, encoding: 'latin1' })
 
 /** Runs a command for a script, and returns its reply. Anything that it throws ends the script. */
 function call(run: Run, args: readonly Uint8Array[], version: RespVersion): Uint8Array {
-  const command = TABLE.lookUp(args)
+  const command = TABLE.lookUp(args, run.calls.format)
   if (run.script.slots !== null && command !== undefined) confine(command, args, run.script.slots)
   const { profile } = executing
   const startMs = profile?.now() ?? 0
@@ -181,15 +184,16 @@ function publishing(kind: ScriptMessage['kind']): PortCommand {
       authorize(run, call)
       const [, channel, message] = call.args as [Uint8Array, Uint8Array, Uint8Array]
       meter.reserve(MESSAGE_BYTES + channel.length + message.length)
-      run.messages.push({ kind, channel: Buffer.from(channel), message: Buffer.from(message) })
-      out.integer(0)
+      const published = { kind, channel: Buffer.from(channel), message: Buffer.from(message) }
+      run.messages.push(published)
+      out.integer(receiversOf(published, run.keys, run.script.receivers))
     },
   }
 }
 
 /** Whether the user of the script may run a command: `redis.acl_check_cmd`. Invalid arguments do not matter. */
 function mayRun(run: Run, args: readonly Uint8Array[]): boolean {
-  const command = TABLE.lookUp(args)
+  const command = TABLE.lookUp(args, run.calls.format)
   if (command === undefined) throw new ReplyError('ERR Invalid command passed to redis.acl_check_cmd()')
   try {
     checkRun(command, run.script.roles ?? ALL_ROLES)

@@ -12,6 +12,7 @@ import type { SecretFile, Secrets } from '../../consensus/tls/secrets.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { LATEST_FORMAT } from '../../store/base/format.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
 import { localKeys } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
@@ -132,6 +133,7 @@ export class RedisPort implements Port, RedisServer {
   readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table = TABLE
+  readonly store: Port['store']
   readonly channels: Channels
   readonly scripts = new ScriptCache()
   readonly waiters: BlockedClients
@@ -178,6 +180,7 @@ export class RedisPort implements Port, RedisServer {
     const logger = guardedLogger(options.logger)
     this.shards = ShardMap.parse(replica.quickStatus().cluster, options.shards)
     this.replica = replica
+    this.store = localKeys(replica) ?? { format: LATEST_FORMAT }
     this.runtime = runtime
     this.sinceMs = runtime.now()
     this.channels = new Channels(runtime, replica.budget, () => this.#flush())

@@ -25,7 +25,7 @@ const isReservedKey = (key: Uint8Array) => isReserved(key)
 
 /** Applies an encoded data command. Its result is the reply that Redis would send. */
 export function applyDataCommand(keyspace: Keyspace, item: ItemRange, result: ResultBuffer): ResultOutcome {
-  const command = readDataCommand(item.bytes, item.keyStart, item.keyEnd, item.end)
+  const command = readDataCommand(item.bytes, item.keyStart, item.keyEnd, item.end, keyspace.format)
   // Only a faulty replica proposes a reserved key. In this keyspace, it would make every snapshot unreadable.
   if (command === null || command.keys.some(isReservedKey)) return writeOutcome(ResultOutcome.invalid, result)
   if (!call(keyspace, command)) return writeOutcome(ResultOutcome.noTime, result)

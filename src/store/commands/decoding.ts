@@ -1,5 +1,6 @@
 import { readU16, readU32, readU64 } from '../../core/base/bytes.ts'
-import { ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, TIME_BYTES } from '../encoding/commands.ts'
+import type { Format } from '../base/format.ts'
+import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES, TIME_BYTES } from '../encoding/commands.ts'
 import { DATABASE_SHIFT, FLAGS_AT, NAME_AT, VERSION_MASK, WIDE } from '../encoding/data-command.ts'
 import { DATABASES } from '../encoding/databases.ts'
 import { DEFINITIONS_BY_NAME } from './command-table.ts'
@@ -19,25 +20,44 @@ function definitionInPayload(bytes: Uint8Array, payload: number): CommandDefinit
 
 /**
  * Parses an item with the key `bytes[keyStart, keyEnd)` and the payload `bytes[keyEnd, end)` into views. Returns null
- * if it is malformed, or its definition does not accept so many keys and arguments.
+ * if it is malformed or invalid in the format, or its definition does not accept so many keys and arguments.
  */
-export function readDataCommand(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number): DataCommand | null {
-  return read(bytes, keyStart, keyEnd, end, true)
+export function readDataCommand(
+  bytes: Uint8Array,
+  keyStart: number,
+  keyEnd: number,
+  end: number,
+  format: Format,
+): DataCommand | null {
+  return read(bytes, keyStart, keyEnd, end, format, true)
 }
 
 /** The part of a data command that determines what it may access. */
 export type DataKeys = Pick<DataCommand, 'definition' | 'keys' | 'isWide'>
 
 /** Validates an item exactly like {@link readDataCommand}, but saves the time of creating views of its arguments. */
-export function readDataKeys(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number): DataKeys | null {
-  return read(bytes, keyStart, keyEnd, end, false)
+export function readDataKeys(
+  bytes: Uint8Array,
+  keyStart: number,
+  keyEnd: number,
+  end: number,
+  format: Format,
+): DataKeys | null {
+  return read(bytes, keyStart, keyEnd, end, format, false)
 }
 
 const NO_ARGUMENTS: Uint8Array[] = []
 
-function read(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number, hasArgs: boolean): DataCommand | null {
+function read(
+  bytes: Uint8Array,
+  keyStart: number,
+  keyEnd: number,
+  end: number,
+  { number, maxKeyBytes }: Format,
+  hasArgs: boolean,
+): DataCommand | null {
   const definition = definitionInPayload(bytes, keyEnd)
-  if (definition === undefined || keyEnd - keyStart > MAX_KEY_BYTES) return null
+  if (definition === undefined || definition.since > number || keyEnd - keyStart > maxKeyBytes) return null
   const flags = bytes[keyEnd + FLAGS_AT] as number
   const version = flags & VERSION_MASK
   const database = (flags & ~WIDE) >>> DATABASE_SHIFT
@@ -49,7 +69,7 @@ function read(bytes: Uint8Array, keyStart: number, keyEnd: number, end: number, 
   for (let left = readU32(bytes, at - 4); left > 0; left--) {
     const from = at + 2
     at = from + readU16(bytes, at)
-    if (at > end || at === from || at - from > MAX_KEY_BYTES) return null
+    if (at > end || at === from || at - from > maxKeyBytes) return null
     keys.push(new Uint8Array(buffer, byteOffset + from, at - from))
   }
   const count = countArguments(bytes, at, end)

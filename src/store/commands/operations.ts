@@ -2,11 +2,13 @@ import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { FootprintBuilder } from '../../core/engine/footprint.ts'
+import { type Format, LATEST_FORMAT } from '../base/format.ts'
 import { executing } from '../base/profiler.ts'
 import { type Item, type ItemRange, ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
 import {
   ABSENT,
   Code,
+  EMPTY,
   EXPECTED_BYTES,
   hasKey,
   ITEM_HEADER_BYTES,
@@ -15,7 +17,6 @@ import {
   isSeeded,
   isTimed,
   isUserCommand,
-  MAX_KEY_BYTES,
   MAX_VALUE_BYTES,
   maxItems,
   type NamedKey,
@@ -31,6 +32,7 @@ import { declareKey } from '../encoding/namespaces.ts'
 import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from '../encoding/reserved-keys.ts'
 import { declaredKeys, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { isString, stringLength, stringOf } from '../keyspace/paged-string.ts'
 import { isUserName, readGivenUser } from '../users/users.ts'
 import { applyDataCommand } from './apply.ts'
 import { type DataKeys, readDataKeys } from './decoding.ts'
@@ -119,9 +121,10 @@ function compareAndSet(keyspace: Keyspace, item: Item, result: ResultBuffer): Re
 }
 
 /** Whether there is an entry, and its value is `bytes[start, end)`. */
-export function hasValue({ records }: Keyspace, entry: number, bytes: Uint8Array, start: number, end: number): boolean {
-  if (entry < 0 || records.isCollection(entry)) return false
-  return equalBytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry), bytes, start, end)
+export function hasValue(keyspace: Keyspace, entry: number, bytes: Uint8Array, start: number, end: number): boolean {
+  const { records } = keyspace
+  if (entry < 0 || !isString(records, entry) || stringLength(records, entry) !== end - start) return false
+  return equalBytes(stringOf(keyspace, entry).subarray(), 0, end - start, bytes, start, end)
 }
 
 /** An item of a validated command. */
@@ -143,7 +146,7 @@ export function* itemsOf(bytes: Uint8Array, start: number, end: number): Iterabl
 /** The keys that an item names. Not for scripts, which list their keys separately. */
 export function keysOf({ code, bytes, keyStart, keyEnd, end }: CheckedItem): readonly NamedKey[] {
   if (code === Code.data) {
-    const { definition, keys } = readDataKeys(bytes, keyStart, keyEnd, end) as DataKeys
+    const { definition, keys } = readDataKeys(bytes, keyStart, keyEnd, end, LATEST_FORMAT) as DataKeys
     return keys.map((key, at) => ({ key, isWritten: definition.keys.isWritten(at, keys.length) }))
   }
   return [{ key: bytes.subarray(keyStart, keyEnd), isWritten: !(KINDS[code] as Kind).reads }]
@@ -165,7 +168,7 @@ export function applyOperation(
   const keyLength = readU16(bytes, start + 2)
   const keyEnd = keyStart + keyLength
   if (code === Code.data) return applyDataCommand(keys, { bytes, keyStart, keyEnd, end }, result)
-  const isKey = keyLength > 0 && keyLength <= MAX_KEY_BYTES
+  const isKey = keyLength > 0 && keyLength <= keys.format.maxKeyBytes
   if (keyEnd > end || !isKey) return writeOutcome(ResultOutcome.invalid, result)
   const keyspace = keys.keyspaceFor(bytes, keyStart, keyEnd)
   // Fast path for the most frequent operations.
@@ -183,7 +186,7 @@ export function applyOperation(
   const known = KINDS[code]
   if (known === undefined || end - keyEnd < known.minBytes) return writeOutcome(ResultOutcome.invalid, result)
   const entry = keyspace.find(bytes, keyStart, keyEnd)
-  if (entry >= 0 && keyspace.records.isCollection(entry) && !OF_ANY_TYPE.has(code))
+  if (entry >= 0 && !isString(keyspace.records, entry) && !OF_ANY_TYPE.has(code))
     return writeOutcome(ResultOutcome.wrongType, result)
   return known.apply(keyspace, { bytes, keyStart, keyEnd, end, entry }, result)
 }
@@ -203,17 +206,23 @@ const SCRIPTS_KEY = new TextEncoder().encode('scripts')
  *
  * @throws EpaxosError with code `bad_command` or `too_large`
  */
-export function checkCommand(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+export function checkCommand(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  keys: FootprintBuilder | null,
+  format: Format,
+): void {
   if (start === end) throw bad('empty command')
-  if (isList(bytes[start] as number)) checkTransaction(bytes, start, end, keys)
+  if (isList(bytes[start] as number)) checkTransaction(bytes, start, end, keys, format)
   else if (isCondition(bytes[start] as number)) throw bad('condition outside a transaction')
-  else checkItem(bytes, start, end, keys)
+  else checkItem(bytes, start, end, keys, format)
 }
 
 /** Whether {@link checkCommand} accepts the command. */
-export function isCommand(bytes: Uint8Array, start: number, end: number): boolean {
+export function isCommand(bytes: Uint8Array, start: number, end: number, format: Format): boolean {
   try {
-    checkCommand(bytes, start, end, null)
+    checkCommand(bytes, start, end, null, format)
     return true
   } catch (error) {
     if (error instanceof EpaxosError) return false
@@ -221,7 +230,13 @@ export function isCommand(bytes: Uint8Array, start: number, end: number): boolea
   }
 }
 
-function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+function checkTransaction(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  keys: FootprintBuilder | null,
+  format: Format,
+): void {
   if (end - start < TRANSACTION_HEADER_BYTES || bytes[start + 1] !== 0) throw bad('malformed transaction header')
   const conditions = readU16(bytes, start + 2)
   const items = conditions + readU16(bytes, start + 4) + readU16(bytes, start + 6)
@@ -236,18 +251,18 @@ function checkTransaction(bytes: Uint8Array, start: number, end: number, keys: F
     const code = bytes[itemStart] as number
     const isOperation = !isCondition(code) && !isList(code) && code !== Code.compareAndSet && !isUserCommand(code)
     if (i < conditions ? !isCondition(code) : !isOperation) throw bad('item not allowed at this position')
-    checkItem(bytes, itemStart, itemEnd, keys)
+    checkItem(bytes, itemStart, itemEnd, keys, format)
     at = itemEnd
   }
   if (at !== end || (bytes[start] === Code.sequence && readU16(bytes, start + 6) > 0))
     throw bad('wrong transaction size')
 }
 
-function checkItem(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null): void {
+function checkItem(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder | null, format: Format): void {
   const keyStart = start + ITEM_HEADER_BYTES
   if (keyStart > end || bytes[start + 1] !== 0) throw bad('malformed item header')
   const keyLength = readU16(bytes, start + 2)
-  if (keyLength > MAX_KEY_BYTES) throw tooLarge(`a key of ${keyLength} bytes is too large`)
+  if (keyLength > format.maxKeyBytes) throw tooLarge(`a key of ${keyLength} bytes is too large`)
   const keyEnd = keyStart + keyLength
   const code = bytes[start] as Code
   if ((keyLength === 0 && hasKey(code)) || keyEnd > end) throw bad('wrong key length')
@@ -260,8 +275,8 @@ function checkItem(bytes: Uint8Array, start: number, end: number, keys: Footprin
   if (isUserCommand(code)) {
     if (!isUserName(latin1(bytes, keyStart, keyEnd))) throw bad('malformed user name')
     keys?.write(USERS_KEY)
-  } else if (code === Code.script) checkScript(readScript(bytes, keyEnd, end), keys)
-  else if (code === Code.data) checkDataCommand(readDataKeys(bytes, keyStart, keyEnd, end), keys)
+  } else if (code === Code.script) checkScript(readScript(bytes, keyEnd, end), keys, format)
+  else if (code === Code.data) checkDataCommand(readDataKeys(bytes, keyStart, keyEnd, end, format), keys)
   else if (keys !== null) declareKey(keys, !known.reads, bytes, keyStart, keyEnd)
   const floorKey = code === Code.increment ? reservedPrefixOf(bytes, keyStart, keyEnd) : null
   if (floorKey !== null) keys?.read(floorKey)
@@ -286,10 +301,12 @@ function checkDataCommand(command: DataKeys | null, footprint: FootprintBuilder 
  * This includes read-only scripts, because only a write of a namespace interferes with the writers of its keys. Such a
  * script is applied as a read, unless it also adds its text to the cache.
  */
-function checkScript(script: SentScript | null, keys: FootprintBuilder | null): void {
+function checkScript(script: SentScript | null, keys: FootprintBuilder | null, format: Format): void {
   if (script === null) throw bad('malformed payload')
   if (keys === null) return
-  const declared = declaredKeys(script)
+  // Older binaries would pass the counts to the script as its first argument.
+  if (script.receivers !== EMPTY && !format.countsReceivers) throw bad('counts of receivers need format 14')
+  const declared = declaredKeys(script, format)
   const { writes } = keys
   const isKept = script.form === TextForm.kept || script.form === TextForm.onlyKept
   if (isKept) keys.write(SCRIPTS_KEY)

@@ -1,4 +1,5 @@
 import { latin1, readU16 } from '../../core/base/bytes.ts'
+import { LATEST_FORMAT } from '../base/format.ts'
 import { Code, EXPECTED_BYTES, isCall, isUserCommand, type NamedKey } from '../encoding/commands.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from '../encoding/queries.ts'
 import { Role, type Roles } from '../encoding/roles.ts'
@@ -29,7 +30,7 @@ export function mayDo(
   const code = bytes[start] as number
   if (code >= Query.page) return mayQuery(roles, bytes, start, end)
   if (calls !== undefined && isCall(bytes, start, end)) return mayUse(roles, calls.keysOf(bytes, start, end))
-  checkCommand(bytes, start, end, null)
+  checkCommand(bytes, start, end, null, LATEST_FORMAT)
   for (const item of itemsOf(bytes, start, end)) if (!mayDoItem(roles, item, users)) return false
   return true
 }
@@ -57,7 +58,7 @@ function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolea
     return [present?.roles, given].every((others) => others === undefined || roles.manages(others))
   }
   if (code === Code.data) {
-    const command = readDataCommand(bytes, keyStart, keyEnd, end) as DataCommand
+    const command = readDataCommand(bytes, keyStart, keyEnd, end, LATEST_FORMAT) as DataCommand
     return mayAccess(roles, command.definition, command)
   }
   return mayUse(roles, keysOf(item))

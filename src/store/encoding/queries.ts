@@ -48,9 +48,9 @@ export interface KeyRange {
 
 export interface PageEntry {
   readonly key: Uint8Array
-  /** The value; empty if values were not requested, and for a collection. */
+  /** The value; empty if values were not requested, for a collection, and for a string above 1 MiB. */
   readonly value: Uint8Array
-  /** The {@link ScanType} of a collection, if types were requested. */
+  /** The {@link ScanType} of a collection or of a string above 1 MiB, if types were requested. */
   readonly type?: number
 }
 

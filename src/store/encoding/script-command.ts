@@ -1,7 +1,8 @@
 import { readU16, readU32, readU64, writeU16, writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isSameHash, type KeyHash } from '../../core/engine/footprint.ts'
-import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
+import { type Format, LATEST_FORMAT } from '../base/format.ts'
+import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
 import { allocate } from './data-command.ts'
 import { DATABASES } from './databases.ts'
 import type { SlotRange } from './hash-slots.ts'
@@ -10,14 +11,14 @@ import { type Roles, readRoles } from './roles.ts'
 /**
  * The payload of a script, little-endian: the time and a seed for its commands, both filled in by the receiving
  * replica; `u8 flags, u8 database, u16 number of keys, u32 Lua seed, u32 text length`; the text; and the keys and
- * the arguments (each `u32 length`, bytes). The flags `namespaces`, `limited` and `slots` each add one extra argument
- * before the others, in this order: the namespaces ({@link encodeNamespaces}), the user's roles, and `u16 first hash
- * slot, u16 last`. The high bits of the database byte hold {@link TextForm}.
+ * the arguments (each `u32 length`, bytes). The flags `namespaces`, `limited`, `slots` and `receivers` each add one
+ * extra argument before the others, in this order: the namespaces ({@link encodeNamespaces}), the user's roles, `u16
+ * first hash slot, u16 last`, and {@link Script.receivers}. The high bits of the database byte hold {@link TextForm}.
  */
 const FLAGS_AT = TIME_BYTES + SEED_BYTES
 const TEXT_START = FLAGS_AT + 12
 
-const Flag = { everything: 1, readOnly: 2, version3: 4, limited: 8, namespaces: 16, slots: 32 } as const
+const Flag = { everything: 1, readOnly: 2, version3: 4, limited: 8, namespaces: 16, slots: 32, receivers: 64 } as const
 
 /** The maximum number of namespaces of a script. A script that needs more interferes with all commands. */
 export const MAX_NAMESPACES = 64
@@ -59,6 +60,8 @@ export interface Script {
   readonly roles?: Roles | null
   /** In one of several shards, the hash slots to which the script is confined; otherwise null (the default). */
   readonly slots?: SlotRange | null
+  /** What `PUBLISH` returns for the channels among the keys: see script-messages.ts. Empty (the default) for 0. */
+  readonly receivers?: Uint8Array
 }
 
 /** A script as a replica decodes it. */
@@ -72,6 +75,7 @@ export interface SentScript extends Script {
   readonly namespaces: readonly KeyHash[]
   readonly roles: Roles | null
   readonly slots: SlotRange | null
+  readonly receivers: Uint8Array
   readonly form: TextForm
 }
 
@@ -89,6 +93,7 @@ export function scriptCommand(script: Script): Uint8Array {
     isReadOnly,
     roles = null,
     slots = null,
+    receivers = EMPTY,
     form = TextForm.text,
     namespaces = NONE,
   } = script
@@ -96,6 +101,7 @@ export function scriptCommand(script: Script): Uint8Array {
   if (namespaces.length > 0) parts.push(encodeNamespaces(namespaces))
   if (roles !== null) parts.push(roles.bytes)
   if (slots !== null) parts.push(Uint8Array.of(slots.first, slots.first >> 8, slots.last, slots.last >> 8))
+  if (receivers.length > 0) parts.push(receivers)
   for (const arg of script.args) parts.push(arg)
   if (keys.length > 0xffff) throw new EpaxosError(ErrorCode.tooLarge, 'too many keys in a script: the limit is 65535')
   if (text.length > MAX_VALUE_BYTES || parts.some(({ length }) => length > MAX_VALUE_BYTES)) {
@@ -110,6 +116,7 @@ export function scriptCommand(script: Script): Uint8Array {
     (version === 3 ? Flag.version3 : 0) |
     (roles === null ? 0 : Flag.limited) |
     (slots === null ? 0 : Flag.slots) |
+    (receivers.length === 0 ? 0 : Flag.receivers) |
     (namespaces.length === 0 ? 0 : Flag.namespaces)
   bytes[header + 1] = database | form
   writeU16(bytes, header + 2, keys.length)
@@ -125,8 +132,8 @@ export function scriptCommand(script: Script): Uint8Array {
 }
 
 /** The entries of a script's `KEYS` that can be keys of the store. */
-export function declaredKeys({ keys }: Script): readonly Uint8Array[] {
-  return keys.filter(({ length }) => length > 0 && length <= MAX_KEY_BYTES)
+export function declaredKeys({ keys }: Script, { maxKeyBytes }: Format): readonly Uint8Array[] {
+  return keys.filter(({ length }) => length > 0 && length <= maxKeyBytes)
 }
 
 /** Returns a copy of a script command that may access any key. Other commands are returned unchanged. */
@@ -210,8 +217,13 @@ export function withText(
   return script.isWide ? wideScript(brought) : brought
 }
 
-/** Parses the payload `bytes[start, end)` into views; null if it is malformed. */
-export function readScript(bytes: Uint8Array, start: number, end: number): SentScript | null {
+/** Parses the payload `bytes[start, end)` into views; null if it is malformed. A format ignores later flags. */
+export function readScript(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  format: Format = LATEST_FORMAT,
+): SentScript | null {
   if (end - start < TEXT_START) return null
   const textStart = start + TEXT_START
   const keysStart = textStart + readU32(bytes, textStart - 4)
@@ -238,6 +250,7 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
   const limits = isLimited ? (args.shift() ?? EMPTY) : null
   const roles = limits === null ? null : readRoles(limits, 0, limits.length)
   const slots = (flags & Flag.slots) === 0 ? null : (args.shift() ?? EMPTY)
+  const receivers = format.countsReceivers && (flags & Flag.receivers) !== 0 ? (args.shift() ?? EMPTY) : EMPTY
   if (namespaces === null || (isLimited && roles === null) || (slots !== null && slots.length !== 4)) return null
   return {
     text: new Uint8Array(buffer, byteOffset + textStart, keysStart - textStart),
@@ -253,6 +266,7 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     ownSeed: [readU32(bytes, start + TIME_BYTES), readU32(bytes, start + TIME_BYTES + 4)],
     isWide: (flags & Flag.everything) !== 0,
     roles,
+    receivers,
     slots: slots === null ? null : { first: readU16(slots, 0), last: readU16(slots, 2) },
   }
 }

@@ -1,15 +1,15 @@
-import type { Versioning } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { refusalOf } from '../../consensus/execution/user-code.ts'
 import { EpaxosError, ErrorCode, isOutOfMemory } from '../../core/base/errors.ts'
 import type { FootprintBuilder } from '../../core/engine/footprint.ts'
-import type { ClusterVersion } from '../../core/protocol/cluster-version.ts'
+import { type Format, LATEST_FORMAT } from '../base/format.ts'
 import { AllowanceExceeded, meter } from '../base/meter.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
-import type { NamedKey } from '../encoding/commands.ts'
+import { MAX_VALUE_BYTES, type NamedKey } from '../encoding/commands.ts'
 import { declareKey } from '../encoding/namespaces.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { isString, stringLength, stringOf } from '../keyspace/paged-string.ts'
 import { readCall, type SentCall, timeOf, writeFailure, writeSuccess } from './call.ts'
 import { inContext } from './context.ts'
 import { imitatesOutOfMemory } from './imitation.ts'
@@ -26,12 +26,14 @@ const JSON_WORK = 16
 const MAX_ARGUMENTS = 1024
 
 /** Validates and applies the calls of the JSON commands of one store. A plain store has no such commands. */
-export class JsonCalls implements Versioning {
+export class JsonCalls {
+  /** See `Versioning`, also for {@link names}. */
   readonly version: number
   readonly names: Readonly<Record<string, number>>
   readonly #byName: ReadonlyMap<string, JsonWrite | JsonRead>
   /** The state machine version that the cluster uses. */
   #clusterVersion: number
+  #format = LATEST_FORMAT
 
   constructor(commands: JsonCommands, version = 0) {
     // A lookup in the object would also find inherited properties such as `toString`.
@@ -40,7 +42,9 @@ export class JsonCalls implements Versioning {
     this.version = this.#clusterVersion = Math.max(version, ...Object.values(this.names))
   }
 
-  useVersion({ machine }: ClusterVersion): void {
+  /** Follows the format and the state machine version of the cluster. */
+  use(format: Format, machine: number): void {
+    this.#format = format
     this.#clusterVersion = machine
   }
 
@@ -63,7 +67,7 @@ export class JsonCalls implements Versioning {
     // A function that recurses over deeply nested arguments would overflow the stack and stop every replica.
     assertJson(args, `${name}: arguments`)
     try {
-      const keys = inContext(null, this.#clusterVersion, () => keysOf(command, args))
+      const keys = inContext(null, this.#clusterVersion, () => keysOf(command, args, this.#format))
       return keys.map((key) => ({ key, isWritten: 'run' in command && !isReserved(key) }))
     } catch (error) {
       // Clients act on the code of a refusal, so the `keys` function must not choose one such as `busy`.
@@ -106,7 +110,7 @@ export class JsonCalls implements Versioning {
     // Each function gets its own copy of the arguments, because it may change them.
     const copies = () => (readCall(bytes, start, end) as SentCall).args
     const run = (args: unknown[]): CallEffects => {
-      const keys = inContext(null, this.#clusterVersion, () => keysOf(command, args))
+      const keys = inContext(null, this.#clusterVersion, () => keysOf(command, args, this.#format))
       const values = keys.map((key) => storedValue(keyspace, key))
       return inContext(timeOf(bytes, start), this.#clusterVersion, () => runCommand(command, keys, values, copies()))
     }
@@ -125,17 +129,22 @@ export class JsonCalls implements Versioning {
   }
 }
 
-/** A view of the string at a key; undefined if the key does not exist. Throws `wrong_type` for a collection. */
+/** The string at a key; undefined if the key does not exist. Throws `wrong_type` or `too_large`. */
 function storedValue(keys: Keyspace, key: Uint8Array): Uint8Array | undefined {
   const keyspace = keys.keyspaceFor(key)
   const { records } = keyspace
   const entry = keyspace.find(key, 0, key.length)
   if (entry < 0) return undefined
-  if (records.isCollection(entry)) {
+  if (!isString(records, entry)) {
     throw new EpaxosError(ErrorCode.wrongType, `the key ${quoted(key)} holds a collection, not a JSON value`)
   }
-  charge(records.valueLength(entry))
-  return records.bytes(entry).subarray(records.valueStart(entry), records.valueEnd(entry))
+  const length = stringLength(records, entry)
+  if (length > MAX_VALUE_BYTES) {
+    const why = `the value of ${quoted(key)} has ${length} bytes, the limit is ${MAX_VALUE_BYTES}`
+    throw new EpaxosError(ErrorCode.tooLarge, why)
+  }
+  charge(length)
+  return stringOf(keyspace, entry).subarray()
 }
 
 /** Replaces the value of a key, which keeps its TTL; null deletes the key. */

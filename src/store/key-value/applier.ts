@@ -1,6 +1,7 @@
 import { type Allowance, NO_LIMITS } from '../../consensus/execution/allowance.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { readU16 } from '../../core/base/bytes.ts'
+import type { Format } from '../base/format.ts'
 import { AllowanceExceeded, meter } from '../base/meter.ts'
 import type { Profiler } from '../base/profiler.ts'
 import { definitionAt, readDataCommand } from '../commands/decoding.ts'
@@ -31,7 +32,7 @@ export class Applier {
 
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const { keyspace, users, texts } = this.#state
-    const onlyDeletes = isDeletion(bytes, start, end)
+    const onlyDeletes = isDeletion(bytes, start, end, keyspace.format)
     const allowance = onlyDeletes ? NO_LIMITS : result.allowance
     const code = bytes[start] as number
     if (code !== Code.put && code !== Code.get) useHashKey(keyspace.hashKey)
@@ -91,13 +92,13 @@ export class Applier {
  * Whether a command only deletes. Its work is counted but not limited, because data must be removable whatever its
  * size, and deleting it costs less than writing it did. In a script or a transaction it is limited like any command.
  */
-function isDeletion(bytes: Uint8Array, start: number, end: number): boolean {
+function isDeletion(bytes: Uint8Array, start: number, end: number, format: Format): boolean {
   const code = bytes[start]
   if (code !== Code.data) return code === Code.delete || code === Code.deleteExpired
   const definition = definitionAt(bytes, start)
   if (definition?.deletesIf === undefined) return definition?.onlyDeletes === true
   const keyStart = start + ITEM_HEADER_BYTES
-  const command = readDataCommand(bytes, keyStart, keyStart + readU16(bytes, start + 2), end)
+  const command = readDataCommand(bytes, keyStart, keyStart + readU16(bytes, start + 2), end, format)
   return command !== null && definition.deletesIf(new Arguments(definition.name, command.args))
 }
 

@@ -22,6 +22,7 @@ import { callMachine } from '../../consensus/execution/user-code.ts'
 import { readU16 } from '../../core/base/bytes.ts'
 import { hex } from '../../core/base/chunks.ts'
 import type { FootprintBuilder } from '../../core/engine/footprint.ts'
+import { type Format, formatOf, LATEST_FORMAT } from '../base/format.ts'
 import { Profiler } from '../base/profiler.ts'
 import { definitionAt } from '../commands/decoding.ts'
 import { isUnchanged } from '../commands/keys/ttl-operations.ts'
@@ -89,6 +90,8 @@ export class KeyValueMachine implements StateMachine {
   readonly profiler: Profiler = new Profiler()
   /** @internal The number of keys that {@link adoptBackup} has left to other shards. */
   skippedKeys = 0
+  /** @internal The format of the cluster. */
+  format: Format = LATEST_FORMAT
   readonly #makeKeyspace: () => Keyspace
   readonly #state: StoreState
   readonly #applier: Applier
@@ -116,7 +119,16 @@ export class KeyValueMachine implements StateMachine {
     const { keyspace, reserved, users, texts } = this.#state
     this.users = users
     this.texts = texts
-    this.versioning = this.calls = new JsonCalls(commands, version)
+    const calls = new JsonCalls(commands, version)
+    this.calls = calls
+    this.versioning = {
+      version: calls.version,
+      names: calls.names,
+      useVersion: ({ format, machine }) => {
+        this.format = keyspace.format = reserved.format = formatOf(format)
+        calls.use(this.format, machine)
+      },
+    }
     this.#applier = new Applier(this.#state, scripts, this.calls, this.profiler)
     this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.hashing = keyspace
@@ -246,7 +258,7 @@ export class KeyValueMachine implements StateMachine {
 
   footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
     if (isCall(bytes, start, end)) this.calls.footprint(bytes, start, end, keys)
-    else checkCommand(bytes, start, end, keys)
+    else checkCommand(bytes, start, end, keys, this.format)
   }
 
   /** @internal */

@@ -2,6 +2,7 @@ import { GroupReader } from '../../consensus/execution/group-reader.ts'
 import { GroupKind } from '../../consensus/execution/groups.ts'
 import { decodeWatch, isWatch } from '../../consensus/execution/watch.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { LATEST_FORMAT } from '../base/format.ts'
 import { checkCommand, itemsOf, keysOf } from '../commands/operations.ts'
 import { Code, isCall, isUserCommand } from '../encoding/commands.ts'
 import { hasSlot, type SlotRange, storedSlotOf } from '../encoding/hash-slots.ts'
@@ -43,7 +44,7 @@ function* keysIn(group: Uint8Array, calls: JsonCalls): Iterable<Uint8Array> {
 }
 
 function* keysOfCommand(bytes: Uint8Array, start: number, end: number): Iterable<Uint8Array> {
-  checkCommand(bytes, start, end, null)
+  checkCommand(bytes, start, end, null, LATEST_FORMAT)
   for (const item of itemsOf(bytes, start, end)) {
     if (item.code === Code.script)
       throw new EpaxosError(ErrorCode.badCommand, 'a shard accepts scripts only on its Redis port')

@@ -3,6 +3,7 @@ import { definitionAt, readDataCommand } from '../commands/decoding.ts'
 import { isCommand, itemsOf } from '../commands/operations.ts'
 import { Code, ITEM_HEADER_BYTES, isList } from '../encoding/commands.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { isString, stringLength } from '../keyspace/paged-string.ts'
 
 /** The most that a result needs for each value, and for each list of values, apart from their bytes. */
 const FRAMING_BYTES = 16
@@ -18,7 +19,7 @@ export function resultBytes(keyspace: Keyspace, bytes: Uint8Array, start: number
   const code = bytes[start] as number
   if (isList(code)) {
     let sum = FRAMING_BYTES
-    for (const item of isCommand(bytes, start, end) ? itemsOf(bytes, start, end) : []) {
+    for (const item of isCommand(bytes, start, end, keyspace.format) ? itemsOf(bytes, start, end) : []) {
       sum += FRAMING_BYTES + resultBytes(keyspace, bytes, item.keyStart - ITEM_HEADER_BYTES, item.end)
     }
     return sum
@@ -28,7 +29,7 @@ export function resultBytes(keyspace: Keyspace, bytes: Uint8Array, start: number
   if (keyEnd > end) return 0
   if (code === Code.get) return FRAMING_BYTES + stringBytes(keyspace, bytes, keyStart, keyEnd)
   if (code !== Code.data || !STRING_READS.has(definitionAt(bytes, start)?.name)) return 0
-  const { keys = [], args = [] } = readDataCommand(bytes, keyStart, keyEnd, end) ?? {}
+  const { keys = [], args = [] } = readDataCommand(bytes, keyStart, keyEnd, end, keyspace.format) ?? {}
   let sum = FRAMING_BYTES
   for (const key of keys) sum += FRAMING_BYTES + Math.min(stringBytes(keyspace, key, 0, key.length), rangeBytes(args))
   return sum
@@ -50,7 +51,7 @@ export function smallerBranchBytes(keyspace: Keyspace, bytes: Uint8Array, start:
 function stringBytes(keys: Keyspace, bytes: Uint8Array, start: number, end: number): number {
   const keyspace = keys.keyspaceFor(bytes, start, end)
   const entry = keyspace.find(bytes, start, end)
-  return entry < 0 || keyspace.records.isCollection(entry) ? 0 : keyspace.records.valueLength(entry)
+  return entry < 0 || !isString(keyspace.records, entry) ? 0 : stringLength(keyspace.records, entry)
 }
 
 /** The length of the range between two offsets that count from the same end; infinite for any other arguments. */

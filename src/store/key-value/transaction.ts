@@ -33,7 +33,7 @@ export function applyTransaction(
   apply: ApplyItem,
 ): void {
   // The batch may come from a faulty replica, and parsing a transaction relies on all its sizes.
-  if (!isCommand(bytes, start, end)) return result.u8(ResultOutcome.invalid)
+  if (!isCommand(bytes, start, end, keyspace.format)) return result.u8(ResultOutcome.invalid)
   let at = start + TRANSACTION_HEADER_BYTES
   let succeeded = true
   for (let left = readU16(bytes, start + 2); left > 0; left--) {

@@ -16,13 +16,14 @@ import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { type Span, scratch } from '../base/spans.ts'
 import { BTree } from '../tree/btree.ts'
 
-/** The types of collections, as `TYPE` names them. */
-export const TYPES = ['hash', 'set', 'zset', 'list', 'stream'] as const
+/** The types of collections, as `TYPE` names them. Only a paged string is stored as one (paged-string.ts). */
+export const TYPES = ['hash', 'set', 'zset', 'list', 'stream', 'string'] as const
 export type TypeName = (typeof TYPES)[number]
 
 const HASH = TYPES.indexOf('hash')
 const SET = TYPES.indexOf('set')
 export const LIST: number = TYPES.indexOf('list')
+export const PAGED_STRING: number = TYPES.indexOf('string')
 
 /** The trees of a collection, by their index in its type. Those that are missing are empty. */
 export type Trees = (BTree | undefined)[]

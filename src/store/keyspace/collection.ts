@@ -37,6 +37,7 @@ const NO_ID = 0
  * - zset: the members with their scores; the scores with their members
  * - list: the elements, without keys
  * - stream: the entries; the groups; the consumers; the pending entries by id; the pending entries by consumer
+ * - string: the pages of a paged string
  */
 export class Collection {
   /** What the type keeps besides the trees: at most 127 bytes. Replace the array instead of changing it. */
@@ -124,11 +125,11 @@ export class Collection {
     return ~this.tree(2).find(timeBytes(timeMs + 1))
   }
 
-  /** Writes the record after a change. A collection without elements is deleted, unless it is a stream. */
+  /** Writes the record after a change. A collection without elements is deleted, except a stream or string. */
   save(): void {
     const keyspace = this.#keyspace
     const key = this.#key
-    if (this.count === 0 && this.type !== 'stream') {
+    if (this.count === 0 && this.type !== 'stream' && this.type !== 'string') {
       this.#id = NO_ID
       keyspace.remove(key, 0, key.length)
       return

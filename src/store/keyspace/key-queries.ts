@@ -6,7 +6,7 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { meter } from '../base/meter.ts'
 import { Profiler } from '../base/profiler.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
-import { MAX_KEY_BYTES } from '../encoding/commands.ts'
+import { EMPTY, MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
 import {
   MAX_PAGE_KEYS,
   PAGE_HEADER_BYTES,
@@ -16,8 +16,10 @@ import {
   WITH_TYPES,
   WITH_VALUES,
 } from '../encoding/queries.ts'
+import { PAGED_STRING } from './collection-root.ts'
 import { KeyOrder } from './key-order.ts'
 import type { Keyspace } from './keyspace.ts'
+import { isString, stringLength, stringOf } from './paged-string.ts'
 import { POSITIONS, reversed } from './records/hash-index.ts'
 
 /** A page ends after the value that makes it longer than this. */
@@ -81,22 +83,26 @@ export class KeyQueries implements Queries, Watchable {
     return this.#keyspace.keyspaceFor(bytes, start, end) !== this.#keyspace.keyspaceFor(prefix)
   }
 
-  each(
-    prefix: Uint8Array,
-    after: Uint8Array,
-    visit: (...entry: [...Parameters<EntryListener>, type: number]) => boolean,
-  ): boolean {
+  /** A collection or a paged string has an empty value, as it has when it changes. */
+  each(prefix: Uint8Array, after: Uint8Array, visit: (...entry: Parameters<EntryListener>) => boolean): boolean {
+    const { records } = this.#keyspace.keyspaceFor(prefix)
+    return this.#each(prefix, after, (record) => {
+      const [bytes, keyEnd] = [records.bytes(record), records.valueStart(record)]
+      const end = records.isCollection(record) ? keyEnd : records.valueEnd(record)
+      return visit(bytes, records.keyStart(record), keyEnd, bytes, keyEnd, end)
+    })
+  }
+
+  #each(prefix: Uint8Array, after: Uint8Array, visit: (record: number) => boolean): boolean {
     const { records, order } = this.#keyspace.keyspaceFor(prefix)
     // Start at `after` or at the prefix, whichever is greater.
     const isAfter = compareBytes(after, 0, after.length, prefix, 0, prefix.length) >= 0
     for (const record of (order as KeyOrder).from(isAfter ? after : prefix)) {
       const bytes = records.bytes(record)
       const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
-      // A collection is listed with an empty value.
-      const end = records.isCollection(record) ? keyEnd : records.valueEnd(record)
       if (isAfter && equalBytes(bytes, keyStart, keyEnd, after, 0, after.length)) continue
       if (!hasPrefix(bytes, keyStart, keyEnd, prefix)) return true
-      if (!visit(bytes, keyStart, keyEnd, bytes, keyEnd, end, scanTypeOf(records, record))) return false
+      if (!visit(record)) return false
     }
     return true
   }
@@ -110,11 +116,17 @@ export class KeyQueries implements Queries, Watchable {
     result.u32(0)
     let left = readU16(bytes, start + 4)
     const [prefix, after] = [bytes.subarray(prefixStart, prefixEnd), bytes.subarray(prefixEnd, end)]
-    const isLastPage = this.each(prefix, after, (entry, keyStart, keyEnd, _, valueStart, valueEnd, type) => {
+    const keyspace = this.#keyspace.keyspaceFor(prefix)
+    const { records } = keyspace
+    const isLastPage = this.#each(prefix, after, (record) => {
       if (left-- === 0 || result.length > PAGE_BYTES) return false
-      result.u32(keyEnd - keyStart)
-      result.u32((hasValues ? valueEnd - valueStart : 0) + (hasTypes ? type << 24 : 0))
-      result.bytes(entry, keyStart, hasValues ? valueEnd : keyEnd)
+      const isOmitted = isString(records, record) && stringLength(records, record) > MAX_VALUE_BYTES
+      const type = isOmitted ? ScanType.collection + PAGED_STRING : scanTypeOf(records, record)
+      const value = hasValues && type === ScanType.string ? stringOf(keyspace, record).subarray() : EMPTY
+      result.u32(records.keyLength(record))
+      result.u32(value.length + (hasTypes ? type << 24 : 0))
+      result.bytes(records.bytes(record), records.keyStart(record), records.valueStart(record))
+      result.bytes(value)
       return true
     })
     if (!isLastPage) result.patchU32(moreAt, 1)
@@ -187,7 +199,7 @@ function scan(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number,
 
 /** Returns the {@link ScanType} of a record. */
 export function scanTypeOf(records: Keyspace['records'], record: number): number {
-  if (!records.isCollection(record)) return ScanType.string
+  if (isString(records, record)) return ScanType.string
   return ScanType.collection + (records.bytes(record)[records.valueStart(record)] as number)
 }
 

@@ -2,6 +2,7 @@ import type { ChangeListener, KeyedHashing } from '../../consensus/execution/mac
 import { hex } from '../../core/base/chunks.ts'
 import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { assert } from '../../core/protocol/assert.ts'
+import { type Format, LATEST_FORMAT } from '../base/format.ts'
 import type { OwnedArray } from '../base/free-arrays.ts'
 import { meter } from '../base/meter.ts'
 import type { Span } from '../base/spans.ts'
@@ -37,6 +38,8 @@ const LAGGING_SNAPSHOT_BYTES = 4 << 20
  * until the next change or {@link compact}.
  */
 export class Keyspace implements KeyedHashing {
+  /** The format of the cluster, which every command on this keyspace follows. */
+  format: Format = LATEST_FORMAT
   /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
   changed: ChangeListener | null = null
   collections: CollectionStorage = new CollectionStorage()

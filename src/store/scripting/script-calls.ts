@@ -1,12 +1,12 @@
 import { equalBytes } from '../../core/base/bytes.ts'
 import { hashed, isSameHash, type KeyHash } from '../../core/engine/footprint.ts'
+import type { Format } from '../base/format.ts'
 import { runCommand } from '../commands/apply.ts'
 import { type Arguments, ReplyError } from '../commands/handler/arguments.ts'
 import { type CommandDefinition, timeoutOf } from '../commands/handler/definition.ts'
 import type { BoundArguments } from '../commands/handler/key-specs.ts'
 import { mayAccess } from '../commands/permission.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
-import { MAX_KEY_BYTES } from '../encoding/commands.ts'
 import { hashNamespaceOf, hashOrder, namespaceOf } from '../encoding/namespaces.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import { addNamespace, declaredKeys, MAX_NAMESPACES, type SentScript } from '../encoding/script-command.ts'
@@ -33,6 +33,7 @@ export class ScriptRefused extends Error {
 export class ScriptCalls {
   /** The selected database. */
   database: number
+  readonly format: Format
   readonly #keyspace: Keyspace
   readonly #script: SentScript
   /** Built at the first access that is not plainly in scope. */
@@ -41,6 +42,7 @@ export class ScriptCalls {
 
   constructor(keyspace: Keyspace, script: SentScript) {
     this.database = script.database
+    this.format = keyspace.format
     this.#keyspace = keyspace
     this.#script = script
   }
@@ -63,7 +65,7 @@ export class ScriptCalls {
     if (isReadOnly && definition.isWrite) throw new ReplyError(READ_ONLY)
     const { database } = this
     const bound = definition.bind(call, database)
-    checkKeys(bound)
+    checkKeyLengths(bound.keys, this.format)
     if (definition.blocks !== null && definition.blocks.type !== 'stream') timeoutOf(call, definition.blocks.timeoutAt)
     if (!this.#isAuthorized(definition, bound)) throw new ReplyError(NO_ACCESS)
     if (!this.#script.isWide) this.#checkScope(bound)
@@ -86,7 +88,7 @@ export class ScriptCalls {
     let isPlain = !bound.isWide
     for (const key of bound.keys) isPlain &&= isPlainlyInScope(this.#script, key)
     if (isPlain) return
-    this.#footprint ??= new ScriptFootprint(this.#script)
+    this.#footprint ??= new ScriptFootprint(this.#script, this.format)
     this.#footprint.check(bound)
   }
 
@@ -117,8 +119,8 @@ class ScriptFootprint {
   readonly #written = new Map<number, number>()
   readonly #read = new Map<number, number>()
 
-  constructor(script: SentScript) {
-    for (const key of declaredKeys(script)) {
+  constructor(script: SentScript, format: Format) {
+    for (const key of declaredKeys(script, format)) {
       const hasTag = hashOrder(key)
       add(this.#written, hashed)
       if (!hasTag && !isReserved(key)) add(this.#read, namespaceOf(key))
@@ -151,9 +153,9 @@ function has(hashes: Map<number, number>, { lo, hi }: KeyHash): boolean {
   return hashes.get(lo | 0) === (hi | 0)
 }
 
-/** Enforces the limit that the encoding of a command enforces outside scripts. */
-function checkKeys({ keys }: BoundArguments): void {
+/** Throws a `ReplyError` if one of these keys of the store is too long. */
+export function checkKeyLengths(keys: readonly Uint8Array[], { maxKeyBytes }: Format): void {
   for (const { length } of keys) {
-    if (length > MAX_KEY_BYTES) throw new ReplyError(`ERR a key has at most ${MAX_KEY_BYTES} bytes`)
+    if (length > maxKeyBytes) throw new ReplyError(`ERR a key has at most ${maxKeyBytes} bytes`)
   }
 }

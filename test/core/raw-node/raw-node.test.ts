@@ -5,7 +5,7 @@ import { encodeMessage } from '../../../src/core/codec/core.ts'
 import { crc32 } from '../../../src/core/codec/frame.ts'
 import { encodePiece, PacketCodec, PacketKind } from '../../../src/core/codec/packet.ts'
 import { type Effect, RawNode, type RawNodeOptions, ReferenceEngine } from '../../../src/core/index.ts'
-import { FORMAT_VERSION } from '../../../src/core/protocol/cluster-version.ts'
+import { RAW_NODE_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
 import { freshSeed } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
@@ -277,12 +277,12 @@ test('a message or a record of an older or a newer format is refused', () => {
     writeU32(bytes, 0, crc32(bytes.subarray(4)))
     return bytes
   }
-  for (const format of [FORMAT_VERSION - 1, FORMAT_VERSION + 1]) {
+  for (const format of [RAW_NODE_VERSION.format - 1, RAW_NODE_VERSION.format + 1]) {
     throws(() => node.receive(inFormat(format, heartbeat)), 'wrong_format')
     throws(() => nodeOf(3, { records: records.map((record) => inFormat(format, record)) }), 'wrong_format')
   }
   assert.equal([drain(node), node.status.hasQuorum], [[], false])
-  node.receive(inFormat(FORMAT_VERSION, heartbeat))
+  node.receive(inFormat(RAW_NODE_VERSION.format, heartbeat))
   assert.ok(node.status.hasQuorum)
 })
 

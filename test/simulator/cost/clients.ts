@@ -2,6 +2,7 @@ import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { CallQueue } from '../../../src/consensus/node/call-queue.ts'
 import { fromLatin1 } from '../../../src/core/base/bytes.ts'
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
+import { LATEST_FORMAT } from '../../../src/store/base/format.ts'
 import { Arguments, ReplyError } from '../../../src/store/commands/handler/arguments.ts'
 import { takes } from '../../../src/store/commands/handler/definition.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
@@ -67,7 +68,7 @@ function embedded({ runner: { requests, shared }, process }: Site, isOrdered: bo
 /** Encodes a call of a data command; null for any other command, or if its keys cannot be located. */
 function storeCommand(words: Words): StoreCommand | null {
   const all = words.map(fromLatin1)
-  const command = TABLE.lookUp(all)
+  const command = TABLE.lookUp(all, LATEST_FORMAT)
   if (command?.data == null || !takes(command, all.length)) return null
   const { data, isSubcommand } = command
   try {

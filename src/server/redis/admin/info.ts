@@ -44,6 +44,8 @@ const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
     return {
       redis_version: REDIS_VERSION,
       redis_mode: modeOf({ shards }),
+      // Redisson derives the size of `long` in Lua's `struct` from this. Ours is that of Linux on every platform.
+      os: 'Linux',
       process_id: process.pid,
       tcp_port: port,
       server_time_usec: runtime.wall() * 1000,

@@ -1,4 +1,5 @@
 import { latin1, readU16 } from '../../../core/base/bytes.ts'
+import { LATEST_FORMAT } from '../../../store/base/format.ts'
 import { readDataCommand } from '../../../store/commands/decoding.ts'
 import { shown } from '../../../store/commands/handler/command-context.ts'
 import type { DataCommand, Pop } from '../../../store/commands/handler/definition.ts'
@@ -36,7 +37,7 @@ export function keysOf(command: Uint8Array): string[] {
 
 function decode(command: Uint8Array): DataCommand {
   const keyEnd = ITEM_HEADER_BYTES + readU16(command, 2)
-  return readDataCommand(command, ITEM_HEADER_BYTES, keyEnd, command.length) as DataCommand
+  return readDataCommand(command, ITEM_HEADER_BYTES, keyEnd, command.length, LATEST_FORMAT) as DataCommand
 }
 
 /** Splits after a multiple of `stride` texts: a single command for the largest reply would not fit into a group. */

@@ -5,6 +5,7 @@ import { type CommandResult, ResultOutcome } from '../../../store/encoding/comma
 import { Code, deleteCommand, getCommand, putCommand } from '../../../store/encoding/commands.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
+import { checkKeyLengths } from '../../../store/scripting/script-calls.ts'
 import type { RedisCall } from '../planning/call.ts'
 import { type Plan, reading, writing } from '../planning/plan.ts'
 import { failed } from '../resp/errors.ts'
@@ -16,8 +17,10 @@ export function dataPlan(definition: CommandDefinition, call: RedisCall): Plan {
   return boundPlan(definition, bind(definition, call), call)
 }
 
-export function bind(definition: CommandDefinition, { args, session }: RedisCall): BoundArguments {
-  return definition.bind(new Arguments(definition.name, args), session.database)
+export function bind(definition: CommandDefinition, { args, session, port }: RedisCall): BoundArguments {
+  const bound = definition.bind(new Arguments(definition.name, args), session.database)
+  checkKeyLengths(bound.keys, port.store.format)
+  return bound
 }
 
 export function boundPlan(definition: CommandDefinition, bound: BoundArguments, { session }: RedisCall): Plan {

@@ -1,3 +1,4 @@
+import { type Format, LATEST_FORMAT } from '../../../store/base/format.ts'
 import { CONTAINERS, DEFINITIONS } from '../../../store/commands/command-table.ts'
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
@@ -76,17 +77,19 @@ class AllCommands implements CommandTable {
     return GROUPS.find(({ commands }) => commands.includes(command))?.name ?? ''
   }
 
-  lookUp(args: readonly Uint8Array[]): RedisCommand | undefined {
-    const command = args.length === 0 ? undefined : this.#byBytes.find(args[0] as Uint8Array)
-    if (command === undefined || command.subcommands.size === 0 || args.length === 1) return command
-    return command.subcommands.get(new Arguments('', args).word(1).toLowerCase())
+  lookUp(args: readonly Uint8Array[], format: Format): RedisCommand | undefined {
+    let command = args.length === 0 ? undefined : this.#byBytes.find(args[0] as Uint8Array)
+    if (command !== undefined && command.subcommands.size > 0 && args.length > 1) {
+      command = command.subcommands.get(new Arguments('', args).word(1).toLowerCase())
+    }
+    return (command?.data?.since ?? 0) > format.number ? undefined : command
   }
 
-  find(args: Args): RedisCommand {
-    const found = this.lookUp(args)
+  find(args: Args, format: Format = LATEST_FORMAT): RedisCommand {
+    const found = this.lookUp(args, format)
     if (found !== undefined) return found
     const command = this.#byBytes.find(args[0] as Buffer)
-    if (command === undefined) throw unknownCommand(wordOf(args, 0), args)
+    if (command === undefined || command.subcommands.size === 0) throw unknownCommand(wordOf(args, 0), args)
     throw new RedisError(`ERR unknown subcommand '${wordOf(args, 1)}'. Try ${command.name.toUpperCase()} HELP.`)
   }
 

@@ -1,5 +1,7 @@
 import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { ResultOutcome } from '../../../store/encoding/command-results.ts'
+import { EMPTY } from '../../../store/encoding/commands.ts'
+import { storedKey } from '../../../store/encoding/databases.ts'
 import { hashSlotOf, type SlotRange } from '../../../store/encoding/hash-slots.ts'
 import { Role } from '../../../store/encoding/roles.ts'
 import { cacheCommand, scriptCommand, TextForm, wideScript } from '../../../store/encoding/script-command.ts'
@@ -10,7 +12,7 @@ import { container, define } from '../planning/table.ts'
 import { failed, RedisError } from '../resp/errors.ts'
 import { lua } from '../scripting/lua.ts'
 import type { CachedScript } from '../scripting/script-cache.ts'
-import { type ScriptMessage, takeMessages } from '../scripting/script-messages.ts'
+import { countReceivers, type ScriptMessage, takeMessages } from '../scripting/script-messages.ts'
 
 const INPUT = 'numkeys [key …] [arg …]'
 
@@ -76,7 +78,7 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
   // Later commands will find the text in the store.
   script.isKept = true
   const input = {
-    keys: call.args.slice(3, 3 + count).map((_, at) => call.key(at + 3)),
+    keys: call.args.slice(3, 3 + count).map((key) => storedKey(session.database, key)),
     args: call.args.slice(3 + count),
     database: session.database,
   }
@@ -94,6 +96,7 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
     isReadOnly,
     roles: roles.has(Role.write) ? null : roles,
     slots: slotsOf(call, count),
+    receivers: call.port.channels.isEmpty ? EMPTY : receiversFor(call, script, count),
   })
   return {
     operations: [scope === 'everything' ? wideScript(operation) : operation],
@@ -111,6 +114,14 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
       out.append(takeMessages(result.value, send))
     },
   }
+}
+
+/** Counts the receivers of the channels that a script may publish to. It cannot ask later, as all replicas run it. */
+function receiversFor({ args, port }: RedisCall, script: CachedScript, keyCount: number): Uint8Array {
+  // Redisson passes the name of the command as an argument.
+  const isPublish = (arg: Buffer) => arg.length <= 8 && /^s?publish$/i.test(arg.toString('latin1'))
+  if (!port.store.format.countsReceivers || !(script.mayPublish || args.some(isPublish))) return EMPTY
+  return countReceivers(args.slice(3, 3 + keyCount), (kind, channel) => port.channels.receivers(kind, channel))
 }
 
 /** In one of several shards, a script is confined to the slot of its keys, or without keys to those of the shard. */

@@ -1,11 +1,13 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
 import type { Requests } from '../../../consensus/node/base/requests.ts'
 import type { Subscribers } from '../../../consensus/node/subscribers.ts'
+import { type Format, OLDEST_FORMAT } from '../../../store/base/format.ts'
 import { parseInteger } from '../../../store/commands/handler/arguments.ts'
 import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { checkedName, checkedPattern } from '../../../store/commands/keys/whole-databases.ts'
 import { storedKey } from '../../../store/encoding/databases.ts'
+import { checkKeyLengths } from '../../../store/scripting/script-calls.ts'
 import type { Accounts, Principal } from '../../auth/accounts.ts'
 import type { ShardMap } from '../../shards.ts'
 import type { PutBacks } from '../blocking/put-backs.ts'
@@ -70,9 +72,9 @@ export interface CommandGroup {
 export interface CommandTable {
   readonly commands: readonly RedisCommand[]
   /** Finds the command or subcommand for the arguments. Throws a `RedisError` with Redis's text. */
-  find(args: Args): RedisCommand
+  find(args: Args, format?: Format): RedisCommand
   /** Like {@link find}, but returns undefined for an unknown command or subcommand. */
-  lookUp(args: readonly Uint8Array[]): RedisCommand | undefined
+  lookUp(args: readonly Uint8Array[], format: Format): RedisCommand | undefined
   /** Finds a command by the name that `COMMAND` reports, such as `container|name`; undefined if there is none. */
   named(name: string): RedisCommand | undefined
   /** The name of the group that a command belongs to. */
@@ -85,6 +87,8 @@ export interface Port {
   readonly runtime: Runtime
   readonly accounts: Accounts
   readonly table: CommandTable
+  /** Has the format of the cluster. A command that is invalid in it is refused alone, before it joins a group. */
+  readonly store: { readonly format: Format }
   /** The sessions of the connected clients. */
   readonly sessions: ReadonlySet<RedisSession>
   readonly channels: Channels
@@ -155,9 +159,11 @@ export class RedisCall {
     return this.args[at] as Buffer
   }
 
-  /** The store key for the argument, in the client's selected database. */
+  /** The store key for the argument, in the client's selected database. Throws if it is too long. */
   key(at: number): Uint8Array {
-    return storedKey(this.session.database, this.bytes(at))
+    const key = storedKey(this.session.database, this.bytes(at))
+    if (key.length > OLDEST_FORMAT.maxKeyBytes) checkKeyLengths([key], this.port.store.format)
+    return key
   }
 
   /** The argument as a channel name, or as another name that patterns are matched against. */

@@ -29,7 +29,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext, pen
     }
     // Even the command name was too long.
     if (args.length === 0) throw new RedisError(TOO_LONG)
-    const command = port.table.find(args)
+    const command = port.table.find(args, port.store.format)
     pending.command = command
     session.lastCommand = command.name
     if (isTooLong) throw new RedisError(TOO_LONG)

@@ -48,6 +48,10 @@ function bytesOf({ channel, payload, about }: Message): number {
   return 4 * COST_BYTES + channel.length + payload.length + (about?.length ?? 0)
 }
 
+function receives({ isClosing, principal }: RedisSession, about: Uint8Array | null): boolean {
+  return !isClosing && (about === null || principal.roles.has(Role.read, about))
+}
+
 type Payload = Buffer | ((session: RedisSession) => Buffer)
 type Writer = (out: RespWriter, message: Buffer) => void
 
@@ -78,6 +82,11 @@ export class Channels {
     this.#waitingMemory = budget.open()
     this.#runtime = runtime
     this.#flush = flush
+  }
+
+  get isEmpty(): boolean {
+    const { channels, patterns, shardChannels } = this.#listeners
+    return channels.size + patterns.size + shardChannels.size === 0
   }
 
   /** Whether any client subscribes to keyspace notifications. */
@@ -161,6 +170,18 @@ export class Channels {
     return this.#listeners[kind].get(name)?.size ?? 0
   }
 
+  /** The number of deliveries that {@link publish} would make now. */
+  receivers(kind: Message['kind'], channel: Buffer): number {
+    if (channel.length > MAX_NAME_BYTES) return 0
+    const listeners = [this.#listeners[kind].get(channel.toString('latin1')) ?? []]
+    for (const [pattern, sessions] of kind === 'channels' ? this.#listeners.patterns : []) {
+      if (matches(Buffer.from(pattern, 'latin1'), channel)) listeners.push(sessions)
+    }
+    let count = 0
+    for (const sessions of listeners) for (const session of sessions) if (receives(session, channel)) count++
+    return count
+  }
+
   /**
    * Delivers a message to the local subscribers that may read `about`; returns the number of deliveries. If `payload`
    * is a function, it is called for each subscriber. Once deliveries have used up the time of this turn, the message is
@@ -238,8 +259,7 @@ export class Channels {
     let count = 0
     // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.
     for (const session of [...listeners]) {
-      if (session.isClosing) continue
-      if (about !== null && !session.principal.roles.has(Role.read, about)) continue
+      if (!receives(session, about)) continue
       let bytes = byVersion.get(session.version)
       if (bytes === undefined) {
         this.#out.version = session.version

@@ -1,4 +1,6 @@
 import { readU32, writeU32 } from '../../../core/base/bytes.ts'
+import { compareMetered } from '../../../store/base/scratch.ts'
+import { EMPTY } from '../../../store/encoding/commands.ts'
 
 /** A pub/sub message that a script has published. */
 export interface ScriptMessage {
@@ -37,4 +39,32 @@ export function takeMessages(result: Uint8Array, send: (message: ScriptMessage) 
     at = end
   }
   return bytes.subarray(at)
+}
+
+/** Only this many entries of `KEYS` count as channels, because each is matched against the patterns of all clients. */
+const MAX_COUNTED_KEYS = 16
+
+const countAt = (index: number, kind: ScriptMessage['kind']) => 4 * (KINDS.length * index + KINDS.indexOf(kind))
+
+/** Encodes `Script.receivers`: for each of the first keys, a `u32` per kind of channel. It is empty if all are 0. */
+export function countReceivers(
+  keys: readonly Buffer[],
+  count: (kind: ScriptMessage['kind'], channel: Buffer) => number,
+): Uint8Array {
+  const channels = keys.slice(0, MAX_COUNTED_KEYS)
+  const counts = new Uint8Array(4 * KINDS.length * channels.length)
+  for (const [index, channel] of channels.entries()) {
+    for (const kind of KINDS) writeU32(counts, countAt(index, kind), count(kind, channel))
+  }
+  return counts.some((byte) => byte !== 0) ? counts : EMPTY
+}
+
+/** The number of receivers that {@link countReceivers} has found for a message; 0 if its channel is not a key. */
+export function receiversOf({ kind, channel }: ScriptMessage, keys: readonly Uint8Array[], counts: Uint8Array): number {
+  for (const [index, key] of keys.entries()) {
+    const at = countAt(index, kind)
+    if (at + 4 > counts.length) break
+    if (compareMetered(key, 0, key.length, channel, 0, channel.length) === 0) return readU32(counts, at)
+  }
+  return 0
 }

@@ -4,6 +4,7 @@ import type { RespWriter } from '../../encoding/resp-writer.ts'
 import type { Roles } from '../../encoding/roles.ts'
 import { Collection, type TypeName } from '../../keyspace/collection.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { PagedString, type StringValue } from '../../keyspace/paged-string.ts'
 import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from './arguments.ts'
 import type { BoundArguments } from './key-specs.ts'
 import { readScore } from './scores.ts'
@@ -80,7 +81,7 @@ export class CommandContext extends Arguments {
   find(key: Uint8Array | undefined, type: TypeName, record?: number): Collection | null {
     const found = this.look(key as Uint8Array, record)
     if (found === null) return null
-    if (found instanceof Uint8Array || found.type !== type) throw new ReplyError(WRONG_TYPE)
+    if (!(found instanceof Collection) || found.type !== type) throw new ReplyError(WRONG_TYPE)
     return found
   }
 
@@ -95,40 +96,41 @@ export class CommandContext extends Arguments {
   }
 
   /** Stores a result at the first key, without a TTL, and replies with its size. An empty result deletes the key. */
-  store(made: Collection | Uint8Array): void {
+  store(made: Collection | StringValue): void {
     const key = this.keys[0] as Uint8Array
-    const size = made instanceof Uint8Array ? made.length : made.count
+    const size = made instanceof Collection ? made.count : made.length
     this.out.integer(size)
     if (size === 0) return void this.#keyspace.remove(key, 0, key.length)
     this.#keyspace.removeSilently(key, 0, key.length)
-    if (made instanceof Uint8Array) this.putString(key, made)
-    else made.save()
+    if (made instanceof Collection) made.save()
+    else this.putString(key, made)
   }
 
   /** Like {@link find}, but accepts both a set and a sorted set. */
   findSet(key: Uint8Array): Collection | null {
     const found = this.look(key)
     if (found === null) return null
-    if (found instanceof Uint8Array || (found.type !== 'set' && found.type !== 'zset')) throw new ReplyError(WRONG_TYPE)
-    return found
-  }
-
-  /** Like {@link find}, but returns a view of a string. */
-  string(key: Uint8Array): Uint8Array | null {
-    const found = this.look(key)
-    if (found === null || found instanceof Uint8Array) return found
+    if (found instanceof Collection && (found.type === 'set' || found.type === 'zset')) return found
     throw new ReplyError(WRONG_TYPE)
   }
 
+  /** Like {@link find}, but returns a string, which is valid until the next change. */
+  string(key: Uint8Array): StringValue | null {
+    const found = this.look(key)
+    if (found instanceof Collection) throw new ReplyError(WRONG_TYPE)
+    return found
+  }
+
   /** Stores a string. An existing key keeps its TTL. */
-  putString(key: Uint8Array, value: Uint8Array): void {
+  putString(key: Uint8Array, value: StringValue): void {
+    if (value instanceof PagedString) return value.save()
     const keyspace = this.#keyspace
     const expiresAt = keyspace.records.expiresAt(keyspace.find(key, 0, key.length))
     keyspace.put(key, 0, key.length, value, 0, value.length, expiresAt)
   }
 
   /** Like {@link look}, for a key that the command does not name. The command must interfere with all others. */
-  other(key: Uint8Array): Collection | Uint8Array | null {
+  other(key: Uint8Array): Collection | StringValue | null {
     if (!this.#isWide) throw new ReplyError('ERR the command reads keys that it does not name')
     const found = this.look(key)
     executing.profile?.addLookup(found !== null)
@@ -136,10 +138,10 @@ export class CommandContext extends Arguments {
   }
 
   /**
-   * Returns the collection at a key, or a view of its string; null if there is no such key.
+   * Returns the collection or the string at a key; null if there is no such key.
    * @param record the result of `Keyspace.find`, if the caller has it already
    */
-  look(key: Uint8Array, record: number = this.#keyspace.find(key, 0, key.length)): Collection | Uint8Array | null {
+  look(key: Uint8Array, record: number = this.#keyspace.find(key, 0, key.length)): Collection | StringValue | null {
     const keyspace = this.#keyspace
     const { records } = keyspace
     if (record < 0) return null
@@ -147,7 +149,8 @@ export class CommandContext extends Arguments {
       return records.bytes(record).subarray(records.valueStart(record), records.valueEnd(record))
     }
     if (this.#isWrite) keyspace.preserve(record)
-    return Collection.of(keyspace, key, record)
+    const collection = Collection.of(keyspace, key, record)
+    return collection.type === 'string' ? new PagedString(collection) : collection
   }
 
   score(at: number, problem = NO_FLOAT): number {

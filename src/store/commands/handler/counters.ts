@@ -86,7 +86,10 @@ function write(number: bigint): string {
 
 /** Parses the value of an entry as a 64-bit integer: see `parseInteger`. An absent key counts as 0. */
 function integerAt({ records }: Keyspace, entry: number): number | bigint | null {
-  return entry < 0 ? 0 : parseInteger(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry))
+  if (entry < 0) return 0
+  // A paged string is too long to be a number.
+  if (records.isCollection(entry)) return null
+  return parseInteger(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry))
 }
 
 /** Like {@link integerAt}, but returns NaN for anything that is not an integer within ±(2⁵³−1). */

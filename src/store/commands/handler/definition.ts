@@ -35,6 +35,8 @@ export interface Declaration {
   readonly spec: readonly [arity: number, keys: KeySpec, flags: string]
   /** These texts are only shown, never parsed. */
   readonly help: readonly [syntax: string, summary: string]
+  /** The format that introduced the command. Below it, the command is unknown, as it is to older binaries. */
+  readonly since?: number
   readonly blocks?: Blocking
   readonly pops?: Pop
   /** Restricts the flag `deletes` to some calls, because the others can cost more than writing their data did. */
@@ -62,6 +64,7 @@ export class CommandDefinition {
   readonly flags: readonly string[]
   readonly syntax: string
   readonly summary: string
+  readonly since: number
   readonly blocks: Blocking | null
   readonly pops: Pop | null
   readonly opcode: Declaration['opcode']
@@ -73,7 +76,7 @@ export class CommandDefinition {
   readonly countsHitsIf: Declaration['countsHitsIf']
 
   constructor(name: string, group: string, declaration: Declaration) {
-    const { spec, help, blocks, pops, deletesIf, countsHitsIf, opcode, run } = declaration
+    const { spec, help, since = 0, blocks, pops, deletesIf, countsHitsIf, opcode, run } = declaration
     this.name = name
     this.container = name.includes('|') ? name.slice(0, name.indexOf('|')) : null
     this.group = group
@@ -82,6 +85,7 @@ export class CommandDefinition {
     this.flags = spec[2].split(' ')
     this.syntax = help[0]
     this.summary = help[1]
+    this.since = since
     this.blocks = blocks ?? null
     this.pops = pops ?? null
     this.deletesIf = deletesIf

@@ -53,6 +53,32 @@ export function writeMember({ out }: CommandContext, { bytes, keyStart, keyEnd }
 const MAX_SCANNED = 1000
 const DEFAULT_SCANNED = 10
 
+interface MemberScan {
+  readonly cursor: number
+  readonly pattern: Uint8Array | null
+  readonly count: number
+  readonly hasValues: boolean
+}
+
+/** Parses the arguments of {@link scan}. */
+export function memberScanOf(context: CommandContext, parts: number): MemberScan {
+  const { args } = context
+  const problem = 'ERR invalid cursor'
+  const cursor = Number(context.integer(0, problem))
+  if (cursor < 0) throw new ReplyError(problem)
+  let [pattern, count, hasValues] = [null as Uint8Array | null, DEFAULT_SCANNED, true]
+  for (let at = 1; at < args.length; at++) {
+    const option = context.word(at)
+    if (option === 'MATCH' && at + 1 < args.length) pattern = args[++at] as Uint8Array
+    else if (option === 'COUNT' && at + 1 < args.length) {
+      count = context.number(++at)
+      if (count < 1) throw new ReplyError(SYNTAX)
+    } else if (option === 'NOVALUES' && parts === 2) hasValues = false
+    else throw new ReplyError(SYNTAX)
+  }
+  return { cursor, pattern, count, hasValues }
+}
+
 /**
  * Replies with one step of a scan, whose cursor is the first argument. A cursor is the hash of the next member, so a
  * scan returns every member that exists throughout it, even if it continues on another replica.
@@ -67,20 +93,8 @@ export function scan(
   write: (entry: Entry) => void,
   isLive = (_: Entry) => true,
 ): void {
-  const { out, args } = context
-  const problem = 'ERR invalid cursor'
-  const cursor = Number(context.integer(0, problem))
-  if (cursor < 0) throw new ReplyError(problem)
-  let [pattern, count, hasValues] = [null as Uint8Array | null, DEFAULT_SCANNED, true]
-  for (let at = 1; at < args.length; at++) {
-    const option = context.word(at)
-    if (option === 'MATCH' && at + 1 < args.length) pattern = args[++at] as Uint8Array
-    else if (option === 'COUNT' && at + 1 < args.length) {
-      count = context.number(++at)
-      if (count < 1) throw new ReplyError(SYNTAX)
-    } else if (option === 'NOVALUES' && parts === 2) hasValues = false
-    else throw new ReplyError(SYNTAX)
-  }
+  const { out } = context
+  const { cursor, pattern, count, hasValues } = memberScanOf(context, parts)
   out.array(2)
   let next = 0
   const writeMatches = () => {

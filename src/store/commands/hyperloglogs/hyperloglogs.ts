@@ -32,7 +32,7 @@ export const HYPERLOGLOGS: Declarations = {
 function add(context: CommandContext): void {
   const key = findString(context)
   const sketch = new Sketch()
-  if (key.entry >= 0) sketch.merge(valueAt(context, key))
+  if (key.entry >= 0) sketch.merge(valueAt(context, key).subarray())
   let isChanged = key.entry < 0
   for (const element of context.args) if (sketch.add(element)) isChanged = true
   if (isChanged) replaceValue(context.keyspace, key, sketch.encode())
@@ -44,7 +44,7 @@ function unionOf(context: CommandContext): Sketch {
   const union = new Sketch()
   for (const key of context.keys) {
     const value = context.string(key)
-    if (value !== null) union.merge(value)
+    if (value !== null) union.merge(value.subarray())
   }
   return union
 }

@@ -1,5 +1,6 @@
 import { latin1 } from '../../../core/base/bytes.ts'
-import type { Collection } from '../../keyspace/collection.ts'
+import { Collection } from '../../keyspace/collection.ts'
+import type { StringValue } from '../../keyspace/paged-string.ts'
 import { type CommandContext, ReplyError } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { reads } from '../handler/key-specs.ts'
@@ -20,7 +21,7 @@ export const INTROSPECTION: Declarations = {
     help: ['key', 'Returns the type of a key, or none.'],
     run: (context) => {
       const found = context.look(context.keys[0] as Uint8Array)
-      context.out.status(found === null ? 'none' : found instanceof Uint8Array ? 'string' : found.type)
+      context.out.status(found === null ? 'none' : found instanceof Collection ? found.type : 'string')
     },
   },
   'memory|usage': {
@@ -39,7 +40,7 @@ export const INTROSPECTION: Declarations = {
     run: (context) => {
       const found = context.look(context.keys[0] as Uint8Array)
       if (found === null) context.out.nothing()
-      else context.out.text(found instanceof Uint8Array ? formOfString(found) : formOf(found))
+      else context.out.text(found instanceof Collection ? formOf(found) : formOfString(found))
     },
   },
   'object|refcount': {
@@ -69,17 +70,17 @@ function replyIfExists(context: CommandContext, number: number): void {
   else context.out.integer(number)
 }
 
-function formOfString(value: Uint8Array): string {
-  if (value.length <= 20 && isInteger(latin1(value))) return 'int'
+function formOfString(value: StringValue): string {
+  if (value.length <= 20 && isInteger(latin1(value.subarray()))) return 'int'
   return value.length <= EMBEDDED_BYTES ? 'embstr' : 'raw'
 }
 
 /** Returns the encoding that Redis 7.0 would report. */
-function formOf({ type, elements }: Collection): string {
+export function formOf({ type, elements }: Collection): string {
   if (type === 'stream') return 'stream'
   if (type === 'list') return 'quicklist'
   const isSmall =
-    elements.count <= FEW[type] &&
+    elements.count <= FEW[type as keyof typeof FEW] &&
     Array.from(elements.entries(), ({ bytes, keyStart, keyEnd, valueStart, end }) => {
       if (type === 'set') return isInteger(latin1(bytes, keyStart + 4, keyEnd))
       return keyEnd - keyStart - 4 <= SHORT_BYTES && end - valueStart <= SHORT_BYTES

@@ -1,7 +1,7 @@
 import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { concatenated } from '../../base/scratch.ts'
 import { databaseOf, storedKey } from '../../encoding/databases.ts'
-import type { Collection } from '../../keyspace/collection.ts'
+import { Collection } from '../../keyspace/collection.ts'
 import { Entry } from '../../tree/entries.ts'
 import type { Tree } from '../../tree/tree.ts'
 import { type CommandContext, ReplyError, SYNTAX, WRONG_TYPE } from '../handler/command-context.ts'
@@ -67,7 +67,7 @@ function sort(context: CommandContext, isStored: boolean): void {
   const { out } = context
   const options = optionsOf(context)
   const found = context.look(context.keys[isStored ? 1 : 0] as Uint8Array)
-  if (found instanceof Uint8Array || found?.type === 'hash' || found?.type === 'stream')
+  if (found !== null && (!(found instanceof Collection) || found.type === 'hash' || found.type === 'stream'))
     throw new ReplyError(WRONG_TYPE)
   const values = found === null ? [] : valuesOf(context, options.gets, selected(context, found, options))
   if (isStored) {
@@ -198,7 +198,7 @@ function lookupFor(context: CommandContext, pattern: string): (element: Uint8Arr
   const [database] = databaseOf(context.keys[0] as Uint8Array)
   return (element) => {
     const found = context.other(storedKey(database, concatenated(prefix, element, suffix)))
-    if (found === null || found instanceof Uint8Array) return field === null ? found : null
+    if (!(found instanceof Collection)) return field === null ? (found?.subarray() ?? null) : null
     return field !== null && found.type === 'hash' ? liveValue(found, field) : null
   }
 }

@@ -11,6 +11,7 @@ import {
 import { OnlyIf, OnlyIfExpiry, StatFlag, TAG_BYTES, TIME_BYTES, TTL_BYTES, TtlKind } from '../../encoding/commands.ts'
 import { contentHash } from '../../keyspace/collection.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { isString, stringLength } from '../../keyspace/paged-string.ts'
 import { writeValue } from '../handler/values.ts'
 
 // The operations that read or change the expiry time of a key.
@@ -91,7 +92,7 @@ export function set(keyspace: Keyspace, item: Item, result: ResultBuffer): Resul
   const isMet = onlyIf === OnlyIf.always || entry < 0 === (onlyIf === OnlyIf.absent)
   const outcome = isMet ? ResultOutcome.done : ResultOutcome.unmet
   const returnsOld = entry >= 0 && bytes[keyEnd + TTL_BYTES + 1] === 1
-  if (returnsOld && keyspace.records.isCollection(entry)) return writeOutcome(ResultOutcome.wrongType, result)
+  if (returnsOld && !isString(keyspace.records, entry)) return writeOutcome(ResultOutcome.wrongType, result)
   result.u8(outcome)
   if (returnsOld) {
     result.u8(1)
@@ -136,7 +137,7 @@ function tagOf(keyspace: Keyspace, entry: number): Uint8Array {
   const [lo, hi] = contentHash(keyspace, entry)
   writeU32(tag, 8, lo)
   writeU32(tag, 12, hi)
-  writeU32(tag, 16, records.isCollection(entry) ? NO_STRING : records.valueEnd(entry) - records.valueStart(entry))
+  writeU32(tag, 16, isString(records, entry) ? stringLength(records, entry) : NO_STRING)
   return tag
 }
 
@@ -144,8 +145,7 @@ export function stat(keyspace: Keyspace, item: Item, result: ResultBuffer): Resu
   const { bytes, keyEnd, entry } = item
   const outcome = entry < 0 ? ResultOutcome.absent : ResultOutcome.done
   const isWanted = ((bytes[keyEnd + TIME_BYTES] as number) & StatFlag.value) !== 0
-  if (isWanted && entry >= 0 && keyspace.records.isCollection(entry))
-    return writeOutcome(ResultOutcome.wrongType, result)
+  if (isWanted && entry >= 0 && !isString(keyspace.records, entry)) return writeOutcome(ResultOutcome.wrongType, result)
   result.u8(outcome)
   const sentMs = readU64(bytes, keyEnd)
   // Without the agreed time, the result must not suggest a remaining TTL.

@@ -1,10 +1,12 @@
+import { matches } from '../../base/glob.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import type { Entry } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, SYNTAX, shown } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { counted, reads, writes } from '../handler/key-specs.ts'
-import { entriesAt, memberKey, randomRanks, scan, writeMember } from '../handler/members.ts'
-import { scoreAt, scoreText } from '../handler/scores.ts'
+import { entriesAt, memberKey, memberScanOf, randomRanks, scan, writeMember } from '../handler/members.ts'
+import { SCORE_BYTES, scoreAt, scoreText } from '../handler/scores.ts'
+import { formOf } from '../keys/introspection.ts'
 import { countOf } from '../lists/lists.ts'
 import {
   putMember,
@@ -134,11 +136,33 @@ export const SORTED_SETS: Declarations = {
     help: ['key cursor [MATCH pattern] [COUNT count]', 'Iterates over the members.'],
     run: (context) => {
       const set = context.find(context.keys[0], 'zset')
+      if (context.keyspace.format.scansByScore && set !== null && formOf(set) === 'listpack') {
+        return scanByScore(context, set)
+      }
       scan(context, set?.elements, 2, ({ bytes, valueStart }) =>
         context.out.text(scoreText(scoreAt(bytes, valueStart))),
       )
     },
   },
+}
+
+/** Replies with the whole set, whatever the cursor and the count, as Redis does for its compact encoding. */
+function scanByScore(context: CommandContext, set: Collection): void {
+  const { out } = context
+  const { pattern, hasValues } = memberScanOf(context, 2)
+  out.array(2)
+  out.text('0')
+  out.arrayOf(() => {
+    let count = 0
+    for (const { bytes, keyStart, keyEnd } of rankTree(set).entries()) {
+      const member = bytes.subarray(keyStart + SCORE_BYTES, keyEnd)
+      if (pattern !== null && !matches(pattern, member)) continue
+      out.bytes(member)
+      if (hasValues) out.text(scoreText(scoreAt(bytes, keyStart)))
+      count += hasValues ? 2 : 1
+    }
+    return count
+  })
 }
 
 function writeScoreOf({ out }: CommandContext, set: Collection | null, member: Uint8Array | undefined): void {

@@ -1,13 +1,14 @@
 import { allocateBytes, traversed } from '../../base/scratch.ts'
+import { PAGE_BYTES, PagedString, type StringValue } from '../../keyspace/paged-string.ts'
 import { type CommandContext, ReplyError, SYNTAX } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { reads, stores, writes } from '../handler/key-specs.ts'
+import { checkLength, padded, paged } from '../handler/values.ts'
+import { MAX_UNPAGED_BITMAP_BYTES } from './bits.ts'
 
 const NOTHING = new Uint8Array(0)
-const MAX_BYTES = 1 << 20
 const NO_TYPE = 'ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.'
 const NO_OFFSET = 'ERR bit offset is not an integer or out of range'
-const TOO_LONG = `ERR string exceeds maximum allowed size (${MAX_BYTES} bytes)`
 
 /** Computes a byte of a `BITOP` from the bits that are set in the first source, in any other one, and so on. */
 type Combine = (first: number, anyOther: number, all: number, odd: number, several: number) => number
@@ -41,12 +42,9 @@ export const BIT_FIELDS: Declarations = {
       if (/^(DIFF1?|ANDOR)$/.test(name) && sources.length < 2) {
         throw new ReplyError(`ERR BITOP ${name} must be called with at least two source keys.`)
       }
-      context.store(
-        combined(
-          sources.map((key) => context.string(key) ?? NOTHING),
-          combine,
-        ),
-      )
+      const values = sources.map((key) => context.string(key) ?? NOTHING)
+      const areUnpaged = values.every((value) => value instanceof Uint8Array)
+      context.store(areUnpaged ? combined(values, combine) : combinedPages(context, values, combine))
     },
   },
   bitfield: {
@@ -86,6 +84,28 @@ function combined(values: readonly Uint8Array[], combine: Combine): Uint8Array {
     result[at] = combine(own, anyOther, all, odd, several)
   }
   return result
+}
+
+/** Like {@link combined}, page by page. Where no value has a page, only `NOT` has any work to do. */
+function combinedPages({ keyspace, keys }: CommandContext, values: StringValue[], combine: Combine): PagedString {
+  const result = PagedString.make(keyspace, keys[0] as Uint8Array, NOTHING)
+  result.length = values.reduce((max, { length }) => Math.max(max, length), 0)
+  const skips = combine(0, 0, 0, 0, 0) === 0
+  const next = (at: number) => (skips ? values.reduce((min, value) => Math.min(min, nextPage(value, at)), NO_PAGE) : at)
+  for (let at = next(0); at < result.length; at = next(at + PAGE_BYTES)) {
+    const pages = values.map((value) => value.subarray(at, at + PAGE_BYTES))
+    result.set(combined(pages, combine), at)
+  }
+  return result
+}
+
+const NO_PAGE = Number.POSITIVE_INFINITY
+
+/** The offset of the first page that a value stores, from the start of a page on. */
+function nextPage(value: StringValue, from: number): number {
+  if (value instanceof Uint8Array) return from < value.length ? from : NO_PAGE
+  const [page] = value.pages(from, value.length)
+  return page?.[0] ?? NO_PAGE
 }
 
 function byteAt(value: Uint8Array, at: number): number {
@@ -138,20 +158,19 @@ function fieldsOf(context: CommandContext, isReadOnly: boolean): Field[] {
 function bitfield(context: CommandContext, isReadOnly: boolean): void {
   const fields = fieldsOf(context, isReadOnly)
   const key = context.keys[0] as Uint8Array
-  const present = context.string(key)
-  let value = present ?? new Uint8Array(0)
+  let value = context.string(key) ?? NOTHING
+  const { length } = value
   const isWritten = fields.some(({ kind }) => kind !== 'GET')
   const end = fields.reduce((end, { kind, offset, bits }) => (kind === 'GET' ? end : Math.max(end, offset + bits)), 0)
-  if (end > 8 * MAX_BYTES) throw new ReplyError(TOO_LONG)
-  if (isWritten) {
-    const longer = allocateBytes(Math.max(value.length, Math.ceil(end / 8)))
-    longer.set(value)
-    value = longer
-  }
+  const needed = Math.ceil(end / 8)
+  checkLength(context, needed)
+  if (isWritten) value = paged(context, value, needed, MAX_UNPAGED_BITMAP_BYTES) ?? padded(value, needed)
   context.out.array(fields.length)
   let hasChanged = false
   for (const field of fields) {
-    const old = readField(value, field)
+    const at = field.offset >>> 3
+    const bytes = value.subarray(at, at + byteCount(field))
+    const old = readField(bytes, field)
     if (field.kind === 'GET') {
       context.out.integer(old)
       continue
@@ -161,32 +180,34 @@ function bitfield(context: CommandContext, isReadOnly: boolean): void {
     const next = fitting(field.kind === 'SET' ? given : old + field.given, field)
     if (next === null) context.out.nothing()
     else {
-      writeField(value, field, next)
+      if (next !== old) value.set(flipped(bytes, field, next ^ old), at)
       hasChanged ||= next !== old
       context.out.integer(field.kind === 'SET' ? old : next)
     }
   }
-  if (hasChanged || value.length > (present?.length ?? 0)) context.putString(key, value)
+  if (hasChanged || value.length > length) context.putString(key, value)
 }
 
-function readField(value: Uint8Array, field: Field): bigint {
-  const number = readBytes(value, field) >> paddingOf(field)
+/** The number of bytes that overlap a field. */
+function byteCount({ offset, bits }: Field): number {
+  return ((offset & 7) + bits + 7) >>> 3
+}
+
+/** @param bytes those that overlap the field, as far as the string has them */
+function readField(bytes: Uint8Array, field: Field): bigint {
+  let number = 0n
+  for (let at = 0; at < byteCount(field); at++) number = (number << 8n) | BigInt(byteAt(bytes, at))
+  number >>= paddingOf(field)
   return field.isSigned ? BigInt.asIntN(field.bits, number) : BigInt.asUintN(field.bits, number)
 }
 
-function writeField(value: Uint8Array, field: Field, number: bigint): void {
-  const { offset, bits } = field
-  let changed = BigInt.asUintN(bits, number ^ readField(value, field)) << paddingOf(field)
-  for (let at = (offset + bits - 1) >>> 3; changed !== 0n; at--, changed >>= 8n) {
-    value[at] = (value[at] as number) ^ Number(changed & 0xffn)
+/** Inverts these bits of a field in the bytes that overlap it, and returns the bytes. */
+function flipped(bytes: Uint8Array, field: Field, inverted: bigint): Uint8Array {
+  let changed = BigInt.asUintN(field.bits, inverted) << paddingOf(field)
+  for (let at = bytes.length - 1; changed !== 0n; at--, changed >>= 8n) {
+    bytes[at] = (bytes[at] as number) ^ Number(changed & 0xffn)
   }
-}
-
-/** The bytes that overlap a field, as one big-endian number. */
-function readBytes(value: Uint8Array, { offset, bits }: Field): bigint {
-  let number = 0n
-  for (let at = offset >>> 3; at <= (offset + bits - 1) >>> 3; at++) number = (number << 8n) | BigInt(byteAt(value, at))
-  return number
+  return bytes
 }
 
 /** The number of bits between the end of a field and the end of its last byte. */

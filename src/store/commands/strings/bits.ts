@@ -1,10 +1,10 @@
 import { traversed } from '../../base/scratch.ts'
+import type { StringValue } from '../../keyspace/paged-string.ts'
 import { ReplyError, SYNTAX } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
-import { replaceValue } from '../handler/counters.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { reads, writes } from '../handler/key-specs.ts'
-import { checkLength, findString, padded, valueAt } from '../handler/values.ts'
+import { checkLength, findString, valueAt, writePart } from '../handler/values.ts'
 
 /** The commands on single bits of strings. Bit 0 is the most significant bit of the first byte. */
 export const BITS: Declarations = {
@@ -18,7 +18,7 @@ export const BITS: Declarations = {
     help: ['key offset', 'Returns one bit of a string.'],
     run: (context) => {
       const offset = offsetOf(context)
-      context.out.integer(bitAt(valueAt(context, findString(context)), offset))
+      context.out.integer(bitOf(valueAt(context, findString(context)).at(offset >>> 3) ?? 0, offset))
     },
   },
   bitcount: {
@@ -36,31 +36,41 @@ export const BITS: Declarations = {
 /** The largest offset that Redis accepts, for strings of 512 MiB. */
 const MAX_OFFSET = 2 ** 32 - 1
 
+/** A write of bits moves a longer string into pages, because bitmaps change often, and by little. */
+export const MAX_UNPAGED_BITMAP_BYTES = 4096
+
 function offsetOf(context: CommandContext): number {
   return context.between(0, 0, MAX_OFFSET, 'ERR bit offset is not an integer or out of range')
 }
 
-function bitAt(value: Uint8Array, at: number): number {
-  return ((value[at >>> 3] ?? 0) >>> (7 - (at & 7))) & 1
+/** The bit with this offset in a string, given the byte that contains it. */
+function bitOf(byte: number, offset: number): number {
+  return (byte >>> (7 - (offset & 7))) & 1
 }
 
 function setBit(context: CommandContext): void {
   const offset = offsetOf(context)
   const bit = context.between(1, 0, 1, 'ERR bit is not an integer or out of range')
   const at = offset >>> 3
-  checkLength(at + 1)
+  checkLength(context, at + 1)
   const key = findString(context)
   const present = valueAt(context, key)
-  const old = bitAt(present, offset)
+  const byte = present.at(at) ?? 0
+  const old = bitOf(byte, offset)
   context.out.integer(old)
   if (at < present.length && old === bit) return
-  const value = padded(present, at + 1)
-  if (old !== bit) value[at] = (value[at] as number) ^ (0x80 >>> (offset & 7))
-  replaceValue(context.keyspace, key, value)
+  const part = Uint8Array.of(old === bit ? byte : byte ^ (0x80 >>> (offset & 7)))
+  writePart(context, key, present, at, part, MAX_UNPAGED_BITMAP_BYTES)
 }
 
-/** Parses `start end [BYTE | BIT]` from argument `at`; returns a function from a value to its range of bits. */
-function rangeOf(context: CommandContext, at: number): (value: Uint8Array) => readonly [first: number, last: number] {
+type BitRange = readonly [first: number, last: number]
+
+/**
+ * Parses `start end [BYTE | BIT]` from argument `at`; returns a function from a value to its range of bits.
+ *
+ * @param clampsFirst two negative offsets in the wrong order select the first byte or bit if both clamp to it
+ */
+function rangeOf(context: CommandContext, at: number, clampsFirst: boolean): (value: StringValue) => BitRange {
   const count = context.args.length
   const start = count > at ? context.number(at) : 0
   const end = count > at + 1 ? context.number(at + 1) : -1
@@ -68,13 +78,18 @@ function rangeOf(context: CommandContext, at: number): (value: Uint8Array) => re
   if (count > at + 3 || (unit !== 'BYTE' && unit !== 'BIT')) throw new ReplyError(SYNTAX)
   return (value) => {
     const length = unit === 'BIT' ? 8 * value.length : value.length
-    if (start < 0 && end < 0 && start > end) return [0, -1]
+    if (start < 0 && end < 0 && start > end && !clampsFirst) return [0, -1]
     const first = Math.max(0, start < 0 ? length + start : start)
     const last = Math.min(length - 1, Math.max(0, end < 0 ? length + end : end))
-    const bits = unit === 'BIT' ? ([first, last] as const) : ([8 * first, 8 * last + 7] as const)
-    traversed(value.subarray(bits[0] / 8, bits[1] / 8 + 1))
-    return bits
+    return unit === 'BIT' ? [first, last] : [8 * first, 8 * last + 7]
   }
+}
+
+/** Yields the stored parts of a value that overlap a range, each with the offset of its first bit, and charges them. */
+function* partsOf(value: StringValue, [first, last]: BitRange): Iterable<readonly [start: number, bytes: Uint8Array]> {
+  const [start, end] = [Math.floor(first / 8), Math.floor(last / 8) + 1]
+  if (value instanceof Uint8Array) yield [8 * start, traversed(value.subarray(start, end))]
+  else for (const [offset, page] of value.pages(start, end)) yield [8 * offset, traversed(page)]
 }
 
 /** The number of 1 bits in each byte value. */
@@ -82,15 +97,18 @@ const ONES = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).repl
 
 function bitCount(context: CommandContext): void {
   if (context.args.length === 1) throw new ReplyError(SYNTAX)
-  const range = rangeOf(context, 0)
+  const rangeIn = rangeOf(context, 0, false)
   const value = valueAt(context, findString(context))
-  const [first, last] = range(value)
+  const range = rangeIn(value)
   let count = 0
-  for (let at = first; at <= last; ) {
-    if ((at & 7) === 0 && at + 7 <= last) {
-      count += ONES[value[at >>> 3] as number] as number
-      at += 8
-    } else count += bitAt(value, at++)
+  for (const [start, bytes] of partsOf(value, range)) {
+    const last = Math.min(range[1] - start, 8 * bytes.length - 1)
+    for (let at = Math.max(0, range[0] - start); at <= last; ) {
+      if ((at & 7) === 0 && at + 7 <= last) {
+        count += ONES[bytes[at >>> 3] as number] as number
+        at += 8
+      } else count += bitOf(bytes[at >>> 3] as number, at++)
+    }
   }
   context.out.integer(count)
 }
@@ -98,17 +116,30 @@ function bitCount(context: CommandContext): void {
 function bitPos(context: CommandContext): void {
   const { args, out } = context
   const bit = context.between(0, 0, 1, 'ERR The bit argument must be 1 or 0.')
-  const range = rangeOf(context, 1)
+  const rangeIn = rangeOf(context, 1, context.keyspace.format.clampsBitPosRange)
   const key = findString(context)
   if (key.entry < 0) return out.integer(bit === 1 ? -1 : 0)
   const value = valueAt(context, key)
-  const [first, last] = range(value)
-  const skipped = bit === 1 ? 0 : 0xff
-  let at = first
-  while (at <= last && bitAt(value, at) !== bit) {
-    at += (at & 7) === 0 && value[at >>> 3] === skipped && at + 7 <= last ? 8 : 1
-  }
-  if (at <= last) out.integer(at)
+  const range = rangeIn(value)
+  const found = findBit(value, range, bit)
   // Without an explicit end, the value counts as padded with zeros.
-  else out.integer(bit === 0 && args.length < 3 && first <= last ? 8 * value.length : -1)
+  out.integer(found ?? (bit === 0 && args.length < 3 && range[0] <= range[1] ? 8 * value.length : -1))
+}
+
+/** The offset of the first bit in a range that has this value; null if there is none. */
+function findBit(value: StringValue, range: BitRange, bit: number): number | null {
+  const skipped = bit === 1 ? 0 : 0xff
+  /** The first bit after the parts that were searched. */
+  let next = range[0]
+  for (const [start, bytes] of partsOf(value, range)) {
+    if (bit === 0 && start > next) break
+    const last = Math.min(range[1] - start, 8 * bytes.length - 1)
+    let at = Math.max(0, range[0] - start)
+    while (at <= last && bitOf(bytes[at >>> 3] as number, at) !== bit) {
+      at += (at & 7) === 0 && bytes[at >>> 3] === skipped && at + 7 <= last ? 8 : 1
+    }
+    if (at <= last) return start + at
+    next = start + at
+  }
+  return bit === 0 && next <= range[1] ? next : null
 }

@@ -1,5 +1,6 @@
 import { allocateBytes, allocateRanks } from '../../base/scratch.ts'
 import type { RespWriter } from '../../encoding/resp-writer.ts'
+import { isString } from '../../keyspace/paged-string.ts'
 import { ReplyError, SYNTAX } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
@@ -26,7 +27,7 @@ type Match = readonly [readonly [number, number], readonly [number, number]]
 function lcs(context: CommandContext): void {
   const { args, out, keyspace } = context
   const keys = [findKey(context, 0), findKey(context, 1)]
-  if (keys.some(({ entry }) => entry >= 0 && keyspace.records.isCollection(entry))) {
+  if (keys.some(({ entry }) => entry >= 0 && !isString(keyspace.records, entry))) {
     throw new ReplyError('ERR The specified keys must contain string values')
   }
   let [wantsLength, wantsIndexes, withLengths, min] = [false, false, false, 0]
@@ -40,7 +41,7 @@ function lcs(context: CommandContext): void {
   }
   if (wantsLength && wantsIndexes)
     throw new ReplyError('ERR If you want both the length and indexes, please just use IDX.')
-  const [a, b] = keys.map((key) => valueAt(context, key)) as [Uint8Array, Uint8Array]
+  const [a, b] = keys.map((key) => valueAt(context, key).subarray()) as [Uint8Array, Uint8Array]
   const { bytes, matches } = common(a, b)
   if (wantsLength) return out.integer(bytes.length)
   if (!wantsIndexes) return out.bytes(bytes)

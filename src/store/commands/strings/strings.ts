@@ -1,13 +1,14 @@
 import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { compareMetered } from '../../base/scratch.ts'
 import { type FoundKey, ResultOutcome } from '../../encoding/command-results.ts'
-import { Code } from '../../encoding/commands.ts'
+import { Code, MAX_VALUE_BYTES } from '../../encoding/commands.ts'
+import type { StringValue } from '../../keyspace/paged-string.ts'
 import { NO_INTEGER, ReplyError, SYNTAX } from '../handler/arguments.ts'
 import { type CommandContext, NO_FLOAT } from '../handler/command-context.ts'
 import { addDecimals, addInteger, INFINITE, MAX_NUMBER_LENGTH, replaceValue } from '../handler/counters.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { COUNTED_PAIRS, MISSING_PAIRS, reads, writes } from '../handler/key-specs.ts'
-import { findKey, findString, padded, replyWithValue, valueAt } from '../handler/values.ts'
+import { findKey, findString, replyWithValue, valueAt, writePart } from '../handler/values.ts'
 import { changeTtl, KEEP_TTL, NO_TTL, putWithTtl, type TtlChange } from '../keys/ttl-operations.ts'
 import { EX, PX, positiveTtlAt, TTL_OPTIONS, type TtlUnit } from '../keys/ttls.ts'
 
@@ -212,7 +213,7 @@ function exclusive(chosen: string, option: string): string {
 function meetsCondition(context: CommandContext, key: FoundKey, { onlyIf, expected }: SetOptions): boolean {
   if (key.entry < 0) return onlyIf === '' || onlyIf === 'NX'
   if (expected === null) return onlyIf !== 'NX'
-  const value = valueAt(context, key)
+  const value = valueAt(context, key).subarray(0, expected.length + 1)
   return compareMetered(value, 0, value.length, expected, 0, expected.length) === 0
 }
 
@@ -287,18 +288,14 @@ function getRange(context: CommandContext): void {
   const first = start < 0 ? Math.max(0, length + start) : start
   const last = Math.min(end < 0 ? Math.max(0, length + end) : end, length - 1)
   if (first > last || (start < 0 && end < 0 && start > end)) context.out.text('')
-  else context.out.bytes(value, first, last + 1)
+  else context.out.bytes(value.subarray(first, last + 1))
 }
 
 /** Writes `part` into the value at `offset`, or at its end for null, and replies with the new length. */
 function overwrite(context: CommandContext, offset: number | null, part: Uint8Array): void {
   const key = findString(context)
   const present = valueAt(context, key)
-  const at = offset ?? present.length
-  const value = padded(present, at + part.length)
-  value.set(part, at)
-  replaceValue(context.keyspace, key, value)
-  context.out.integer(value.length)
+  context.out.integer(writePart(context, key, present, offset ?? present.length, part, MAX_VALUE_BYTES))
 }
 
 function add(context: CommandContext, step: number | bigint): void {
@@ -311,7 +308,7 @@ function add(context: CommandContext, step: number | bigint): void {
 function addFloat(context: CommandContext): void {
   const key = findString(context)
   // A longer text is still recognized as too long.
-  const textOf = (bytes: Uint8Array) => latin1(bytes, 0, Math.min(bytes.length, MAX_NUMBER_LENGTH + 1))
+  const textOf = (value: StringValue) => latin1(value.subarray(0, MAX_NUMBER_LENGTH + 1))
   const sum = addDecimals(key.entry < 0 ? '0' : textOf(valueAt(context, key)), textOf(context.args[0] as Uint8Array))
   if (sum === null) throw new ReplyError(NO_FLOAT)
   if (sum === INFINITE) throw new ReplyError('ERR increment would produce NaN or Infinity')

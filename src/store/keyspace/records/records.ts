@@ -17,10 +17,10 @@ const SHARE_HI = 3
 const HEADER_BYTES = 16
 
 // The bit fields of the HEAD word.
-const KEY_LENGTH_MASK = 0x7ff
-const FREE = 0x800
-const GENERATION_SHIFT = 12
-const GENERATION_MASK = 0xfffff
+const KEY_LENGTH_MASK = 0x3fff
+const FREE = 0x4000
+const GENERATION_SHIFT = 15
+const GENERATION_MASK = 0x1ffff
 
 const VALUE_LENGTH_MASK = 0x3fff_ffff
 const TIMED = 0x8000_0000 | 0
@@ -156,7 +156,7 @@ export class Records implements BlockOwner {
     this.#slab.words(record)[this.#positionAt(record)] = position
   }
 
-  /** Whether the value is a collection, and not a string. */
+  /** Whether the value is the root of a collection (collection-root.ts), as it also is for a paged string. */
   isCollection(record: number): boolean {
     return (this.#slab.word(record, VALUE) & COLLECTION) !== 0
   }

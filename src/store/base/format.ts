@@ -1,0 +1,40 @@
+import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../../core/protocol/cluster-version.ts'
+
+/**
+ * Everything in which the store differs between formats (docs/internals/formats.md). Replicas of two releases execute
+ * the same commands during an upgrade, so footprints, handlers and scripts follow the format of the cluster, not that
+ * of the binary.
+ */
+export interface Format {
+  readonly number: number
+  readonly maxKeyBytes: number
+  /** The length that a string can reach by partial writes, such as `APPEND` and `SETBIT`. */
+  readonly maxStringBytes: number
+  /** A partial write moves a long string into pages (paged-string.ts). */
+  readonly hasPagedStrings: boolean
+  /** `BITPOS` clamps two negative offsets before it compares them, as Redis does. */
+  readonly clampsBitPosRange: boolean
+  /** `ZSCAN` returns a small sorted set whole, in the order of its scores. */
+  readonly scansByScore: boolean
+  /** A script carries the number of receivers of its channels, which `PUBLISH` returns. */
+  readonly countsReceivers: boolean
+}
+
+/** Never change what this returns for a frozen format. */
+export function formatOf(number: number): Format {
+  return {
+    number,
+    maxKeyBytes: number >= 14 ? 8192 : 1024,
+    maxStringBytes: number >= 14 ? 512 << 20 : 1 << 20,
+    hasPagedStrings: number >= 14,
+    clampsBitPosRange: number >= 14,
+    scansByScore: number >= 14,
+    countsReceivers: number >= 14,
+  }
+}
+
+/** It accepts every command of an earlier format, so it serves code that only parses commands. */
+export const LATEST_FORMAT: Format = formatOf(FORMAT_VERSION)
+
+/** What it accepts is valid in every cluster. */
+export const OLDEST_FORMAT: Format = formatOf(OLDEST_MEMBER_FORMAT)
