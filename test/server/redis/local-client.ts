@@ -36,6 +36,8 @@ export class LocalClient {
     this.store = store
     const port = {
       table: TABLE,
+      store,
+      channels: { isEmpty: true },
       shards,
       runtime: systemRuntime,
       replica: { machine: store, budget: { limitBytes: Number.POSITIVE_INFINITY } },

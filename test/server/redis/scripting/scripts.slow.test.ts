@@ -152,4 +152,52 @@ test('an endless script is aborted, and its client gets the reason', async () =>
   assert.is(await second().ask('exists endless'), ':0')
 })
 
+test('PUBLISH in a script returns the receivers at the replica of its client, for a channel among the keys', async () => {
+  const subscriptions = [
+    [0, 'subscribe c'],
+    [0, 'psubscribe c*'],
+    [0, 'ssubscribe c'],
+    [1, 'subscribe c'],
+  ] as const
+  const listeners = subscriptions.map(([id]) => new Client((servers[id] as RedisServer).port))
+  for (const [at, [, command]] of subscriptions.entries()) await listeners[at]?.ask(command)
+  const run = (call: string, rest: string, id = 0) =>
+    (clients[id] as Client).ask(`eval "return {redis.call(${call}, 'm'), #ARGV}" ${rest}`)
+  try {
+    assert.is(await run("'publish', KEYS[2]", '2 key c'), '*2 :2 :0')
+    assert.is(await run("'publish', KEYS[2]", '2 key c', 1), '*2 :1 :0')
+    assert.is(await run("'publish', KEYS[2]", '2 key c', 2), '*2 :0 :0')
+    assert.is(await run("'spublish', KEYS[1]", '1 c'), '*2 :1 :0')
+    assert.is(await run('ARGV[1], KEYS[1]', '1 cc PUBLISH'), '*2 :1 :1')
+    assert.is(await run("'publish', KEYS[1]", '2 d c'), '*2 :0 :0')
+    assert.is(await run("'publish', ARGV[1]", '1 cc c'), '*2 :0 :1')
+    assert.is(await run("'publish', KEYS[16]", `16 ${'key '.repeat(15)}c`), '*2 :2 :0')
+    assert.is(await run("'publish', KEYS[17]", `17 ${'key '.repeat(16)}c`), '*2 :0 :0')
+    // The counts survive the retry for an undeclared key, and every replica stores the same one.
+    const stores = "redis.call('set', 'receivers:c', redis.call('publish', KEYS[1], 'm'))"
+    first().write(`multi\r\nselect 3\r\neval "${stores}" 1 c\r\nselect 0\r\nexec\r\n`)
+    await first().replies(5)
+    for (const client of clients) {
+      client.write('select 3\r\nget receivers:c\r\nselect 0\r\n')
+      assert.equal(await client.replies(3), ['+OK', '$1 2', '+OK'])
+    }
+  } finally {
+    for (const listener of listeners) listener.close()
+  }
+})
+
+test('a script that stops at its first message without receivers publishes all 50 to a subscriber', async () => {
+  const listener = new Client((servers[0] as RedisServer).port)
+  await listener.ask('subscribe expired')
+  const loop = "for i = 1, 50 do if redis.call(ARGV[1], KEYS[1], i) == 0 then return i end end return 'all'"
+  assert.is(await first().ask(`eval "${loop}" 1 expired publish`), '$3 all')
+  assert.is((await listener.replies(50)).at(-1), '*3 $7 message $7 expired $2 50')
+  listener.close()
+})
+
+test('INFO names Linux on every platform, because a long of struct has its 8 bytes', async () => {
+  assert.match(await first().ask('info server'), /\bos:Linux\b/)
+  assert.is(await first().ask(`eval "return #struct.pack('L', 1)" 0`), ':8')
+})
+
 test.run()
