@@ -59,7 +59,7 @@ const SEND_BELOW_BYTES = 64 << 10
 /** An idle client is pinged first; its connection is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
-/** Until its first response, a client needs no turn for this much in flight: a few small requests. */
+/** Until its first response, a client needs no turn for this much: a few small requests. */
 const NEWCOMER_BYTES = 4 << 10
 
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
@@ -105,6 +105,8 @@ class ClientConnection {
   /** Unsubscribes from changes of the connection's user. */
   unsubscribe = () => {}
   inFlightBytes = 0
+  /** The memory of all requests so far, including those that were refused. */
+  requestedBytes = 0
   /** The encoded responses of this turn. */
   parts: Uint8Array[] = []
   /** Frames not yet written to the socket. */
@@ -270,7 +272,7 @@ export class ClientWebSockets {
   #hasTurn(connection: ClientConnection, { length }: Uint8Array): boolean {
     const { share } = connection.account
     // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
-    if (share.isNewcomer && connection.inFlightBytes + length <= NEWCOMER_BYTES) return true
+    if (share.isNewcomer && connection.requestedBytes + length <= NEWCOMER_BYTES) return true
     return share.ask(length, () => this.#handleDeferred(connection)) > 0
   }
 
@@ -402,6 +404,7 @@ export class ClientWebSockets {
   #onRequest(connection: ClientConnection, request: Request): void {
     const { id, group, consistency, min, tokens, ordered } = request
     const cost = group.length + REQUEST_OVERHEAD_BYTES
+    connection.requestedBytes += cost
     try {
       // Validate the token before executing anything: the response merges it with the replica's token.
       if (min !== '') readToken(min, this.#replica.clusterId ?? '')

@@ -99,6 +99,19 @@ test('the first small request of a client needs no turn, however expensive other
     assert.equal(port.submitted, ['s1'])
   }))
 
+test('a client whose requests are all refused at once stays a newcomer, but needs turns after the first few', () =>
+  withPort((port, { budget }) => {
+    withholdTurns(budget)
+    budget.scheduler.newcomerWork = 30e6
+    budget.scheduler.heavyWork = 30e6
+    const send = port.connect('s')
+    for (let count = 0; count < 10; count++) {
+      send(1, 1)
+      port.pending.pop()?.respond({ outcome: 'refused', code: 'busy', message: 'no room' })
+    }
+    assert.equal([port.submitted.length, [...port.paused]], [4, ['s']])
+  }))
+
 test('a pending request does not retain its frame, which the budget does not count', () =>
   withPort(async (port) => {
     port.connect('a')(2, 100_000)

@@ -29,6 +29,9 @@ const DECAY = 16
 /** After this long, a waiting connection is overdue whatever its debt, and a slice starts whatever is in flight. */
 const MAX_WAIT_MS = 1000
 
+/** While connections wait to be accepted, they get this multiple of the time that heavy connections take. */
+const ACCEPT_FACTOR = 2
+
 /** An HTTP or WebSocket request that has waited longer is refused, because a paused socket hides a close. */
 export const MAX_DEFERRED_MS = 2000
 export const OVERDUE = 'the request has waited too long for its turn'
@@ -164,8 +167,11 @@ export class Scheduler {
   #isScheduled = false
   #isPolling = false
   #accepted: number | undefined
-  /** Until this time, in ms, no slice runs in an iteration that has accepted a connection. */
-  #acceptUntilMs = 0
+  /** The time that is owed to the connections that wait to be accepted, and when it was last counted, in ms. */
+  #acceptMs = 0
+  #countedMs = 0
+  /** Whether a turn has run since then, or a response was charged. */
+  #wasHeavy = false
   /** When the last slice began; and the time and the idle time at the last turn. All are in ms. */
   #sliceMs = 0
   #turnMs = 0
@@ -214,8 +220,7 @@ export class Scheduler {
     share.heavyWork -= heavyWork
     this.heavyWork -= heavyWork
     share.finish = Math.max(share.finish, this.#now) + work
-    // A long request has filled an iteration of the event loop, so connections get as much time to be accepted.
-    if (work > SLICE_WORK) this.#acceptUntilMs = this.#clock.now() + Math.min(work / WORK_PER_MS, SCARCE_MS)
+    this.#wasHeavy = true
     // Work that has kept no connection waiting leaves no debt.
     if (this.waiting.size === 0) this.#now = share.finish
     else this.#schedule()
@@ -255,7 +260,7 @@ export class Scheduler {
     this.#spentWork += Math.min(share.inputWork, Math.max(work, share.extraWork))
     // Commands that the port serves by itself get no response from the replica, so the turn has a price too.
     share.finish += LIGHT_WORK
-    share.isUnused = true
+    share.isUnused = this.#wasHeavy = true
     this.lightWork = 0
     this.#turnMs = this.#clock.now()
     this.#turnIdleMs = this.#idleMs
@@ -275,24 +280,22 @@ export class Scheduler {
   #schedule(): void {
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.#accepted = this.#clock.accepted?.()
+    this.#countedMs = this.#clock.now()
     this.#clock.soon(this.#runSlice)
   }
 
   readonly #runSlice = (): void => {
     const clock = this.#clock
-    const [nowMs, accepted] = [clock.now(), this.#accepted]
-    this.#accepted = clock.accepted?.()
+    const nowMs = clock.now()
     if (this.isScarce && nowMs < this.#sliceMs + SCARCE_MS) return clock.after(SLICE_MS, this.#runSlice)
-    // A port accepts one connection per iteration, so iterations must be short while connections wait.
-    const isAccepting = this.#accepted !== accepted
-    if (isAccepting && nowMs < this.#acceptUntilMs) return clock.soon(this.#runSlice)
+    if (this.#yieldsToAccepts(nowMs)) return clock.soon(this.#runSlice)
     this.#sliceMs = nowMs
     this.#spentWork = 0
+    this.#wasHeavy = this.#first.size > 0
     for (const task of [...this.#first]) if (this.#first.delete(task)) task()
-    const isBlocked = !this.#runTurns(nowMs, isAccepting ? 0 : nowMs + SLICE_MS)
-    this.#isScheduled = false
-    if (this.#first.size > 0 || (this.waiting.size > 0 && !isBlocked) || this.#spentWork >= SLICE_WORK) this.#schedule()
+    const isBlocked = !this.#runTurns(nowMs)
+    this.#isScheduled = this.#first.size > 0 || (this.waiting.size > 0 && !isBlocked) || this.#spentWork >= SLICE_WORK
+    if (this.#isScheduled) clock.soon(this.#runSlice)
     else if (isBlocked && !this.#isPolling) {
       this.#isPolling = true
       clock.after(SLICE_MS, () => {
@@ -302,8 +305,22 @@ export class Scheduler {
     }
   }
 
+  /**
+   * A port accepts one connection per iteration of the event loop, so iterations must be short while connections wait.
+   * They are owed elapsed time, not work, because a port spends much of it on a large reply after the response.
+   */
+  #yieldsToAccepts(nowMs: number): boolean {
+    const accepted = this.#clock.accepted?.()
+    const owedMs = this.#acceptMs + (nowMs - this.#countedMs) * (this.#wasHeavy ? ACCEPT_FACTOR : -1)
+    this.#acceptMs = accepted === this.#accepted ? 0 : Math.min(Math.max(owedMs, 0), MAX_WAIT_MS)
+    this.#accepted = accepted
+    this.#countedMs = nowMs
+    this.#wasHeavy = false
+    return this.#acceptMs > 0 && nowMs < this.#sliceMs + MAX_WAIT_MS
+  }
+
   /** Runs the turns of a slice. Returns false if the next one must wait for work in flight. */
-  #runTurns(startMs: number, endMs: number): boolean {
+  #runTurns(startMs: number): boolean {
     const isStalled = this.#isStalled
     const isForced = startMs >= this.#turnMs + MAX_WAIT_MS
     for (let share = this.#next(startMs); share !== undefined; share = this.#next(startMs)) {
@@ -318,12 +335,7 @@ export class Scheduler {
       share.cancel()
       this.#isOverdueNext = !this.#isOverdueNext
       onTurn(this.#grant(share, fits ? MAX_TURN_WORK : 1))
-      const doneMs = this.#clock.now()
-      if (doneMs < endMs && this.#spentWork < SLICE_WORK) continue
-      // A turn cannot be interrupted, so waiting connections get the time by which it has overrun a whole slice.
-      const overrunMs = Math.min(doneMs - startMs - SLICE_MS, SCARCE_MS)
-      this.#acceptUntilMs = Math.max(this.#acceptUntilMs, doneMs + overrunMs)
-      break
+      if (this.#clock.now() >= startMs + SLICE_MS || this.#spentWork >= SLICE_WORK) break
     }
     return true
   }

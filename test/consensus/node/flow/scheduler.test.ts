@@ -165,10 +165,10 @@ test('work in flight that leaves the replica idle does not keep the other connec
 })
 
 for (const [name, taskMs, connections, expected] of [
-  ['after a long task, waiting connections are accepted for as long as it overran', 100, 1000, [1, 91, 181]],
-  ['tasks give way to connections for at most a second', 5000, 9000, [1, 1001, 2001]],
+  ['after a long task, waiting connections are accepted for twice its time', 100, 1000, [1, 204, 407]],
+  ['tasks give way to connections for at most a second', 900, 9000, [1, 101, 201]],
   ['tasks go on as soon as no connection waits', 100, 20, [1, 21, 22]],
-  ['short tasks get a turn in each iteration that accepts a connection', 5, 1000, [1, 2, 3]],
+  ['short tasks share a slice', 4, 1000, [1, 1, 1, 28]],
 ] as const) {
   test(name, () => {
     let [nowMs, iteration] = [0, 0]
@@ -192,19 +192,22 @@ for (const [name, taskMs, connections, expected] of [
   })
 }
 
-test('after a request with a large reply, waiting connections are accepted for as long as its work takes', () => {
+test('after a request with a large reply, waiting connections are accepted for twice the time that the port takes', () => {
   let [nowMs, turnMs] = [0, 0]
   const due: (() => void)[] = []
   const soon = (action: () => void) => void due.push(action)
   const scheduler = new Scheduler({ now: () => nowMs, accepted: () => nowMs, soon, after: () => assert.unreachable() })
   const reader = new Share(scheduler)
   reader.ask(LONG_BYTES, () => {})
-  reader.submitted(30, 1)(25e6)
-  reader.ask(30, () => {
+  const charge = reader.submitted(LONG_BYTES, 1)
+  new Share(scheduler).ask(LONG_BYTES, () => {
     turnMs = nowMs
   })
+  charge(7e6)
+  // The port encodes the reply as JSON.
+  nowMs += 99
   for (nowMs++; due.length > 0; nowMs++) for (const action of due.splice(0)) action()
-  assert.is(turnMs, 201)
+  assert.is(turnMs, 300)
 })
 
 test.run()
