@@ -83,15 +83,16 @@ type Part = { readonly words: readonly string[] } | { readonly options: readonly
 /** One alternative of one part. */
 type Choice = readonly [part: Part, alternative: number]
 
+/** The syntax in the help of a command, and the further ones that its calls are derived from. */
+export function syntaxesOf({ name, syntax }: CommandDefinition): string[] {
+  return [syntax, ...EXTRA.filter(([names]) => names.test(name)).map(([, extra]) => extra)]
+}
+
 /**
  * The calls of a command, without its name: the shortest one, and a long one for each option and each alternative.
  * Many are errors, which must be metered too. Throws if the syntax has an unknown placeholder.
  */
-export function callsOf(definition: CommandDefinition, shape: Shape): string[][] {
-  const syntaxes = [
-    definition.syntax,
-    ...EXTRA.filter(([names]) => names.test(definition.name)).map(([, syntax]) => syntax),
-  ]
+export function callsOf(definition: CommandDefinition, shape: Shape, syntaxes = syntaxesOf(definition)): string[][] {
   const calls = syntaxes.flatMap((syntax) => {
     const [parts = []] = parse(syntax.match(/[[\]]|[^\s[\]]+/g) ?? [])
     // Each repeated key multiplies the work by the size of a collection.

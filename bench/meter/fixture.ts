@@ -1,6 +1,7 @@
 import { type Allowance, NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { fromLatin1 } from '../../src/core/base/bytes.ts'
+import { OWN_CLUSTER_VERSION } from '../../src/core/protocol/cluster-version.ts'
 import { KeyValueStore } from '../../src/embedded/key-value-store.ts'
 import { Arguments, ReplyError } from '../../src/store/commands/handler/arguments.ts'
 import { type CommandDefinition, takes } from '../../src/store/commands/handler/definition.ts'
@@ -50,7 +51,8 @@ export class Fixture {
   readonly result = new ResultBuffer()
   readonly #snapshot: readonly Uint8Array[]
 
-  constructor(type: string, shape: Shape) {
+  constructor(type: string, shape: Shape, version = OWN_CLUSTER_VERSION) {
+    this.store.versioning.useVersion(version)
     const fill = FILLS[type] as (typeof FILLS)[string]
     const run: Run = (name, key, ...args) => void this.apply(this.#stamped(dataCommand(name, [key], args)))
     for (let at = 0; at < shape.count; at++) {
