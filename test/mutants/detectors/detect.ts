@@ -10,7 +10,7 @@ import { text as textOf } from 'node:stream/consumers'
 import { moduleOf, patchedSourceOf } from '../../../scripts/typescript-modules.mjs'
 import { tierOf } from '../../runner/selection.ts'
 import type { TestEvent } from '../../support/events.ts'
-import { patchedSources } from '../../support/patches.ts'
+import { type Patch, patchedSources } from '../../support/patches.ts'
 import type { Detection, Detector, Mutant } from '../mutant.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
@@ -35,7 +35,7 @@ export async function detect({ patches, detector }: Mutant, minutes: number): Pr
     const parse = detector.by === 'model-check' ? checked : simulated
     const detection =
       detector.by === 'test'
-        ? await tested(program, directory, minutes, detector.isFull)
+        ? await tested(program, directory, patches, minutes, detector.isFull)
         : parse(await run(directory, flags, minutes))
     if (/ is not defined$/.test(detection.verdict)) throw new Error(`invalid patch: ${detection.verdict}`)
     return detection
@@ -68,15 +68,24 @@ async function run(directory: string, flags: readonly string[], minutes: number)
 async function tested(
   file: string,
   directory: string,
+  patches: readonly Patch[],
   minutes: number,
   isFull = tierOf(file) === 'fast',
 ): Promise<Detection> {
   const runner = (await moduleOf(join(ROOT, 'test/runner/file-main.ts'))) as string
   const child = spawn(process.execPath, [runner, file, join(directory, BUNDLE)], {
     stdio: ['ignore', 'ignore', 'inherit', 'pipe'],
-    // A file that is stopped early cannot remove its temporary files. Above volume 1, it runs its loops in full.
-    // Even a harmless change alters a transcript, so only an assertion may kill a mutant.
-    env: { ...process.env, TMPDIR: directory, EPAXOS_TRANSCRIPTS: 'ignore', ...(isFull && { EPAXOS_VOLUME: '2' }) },
+    env: {
+      ...process.env,
+      // A file that is stopped early cannot remove its temporary files.
+      TMPDIR: directory,
+      // Even a harmless change alters a transcript, so only an assertion may kill a mutant.
+      EPAXOS_TRANSCRIPTS: 'ignore',
+      // The patches are only in the bundle, so a test that reads the source must apply them itself.
+      EPAXOS_PATCHES: JSON.stringify(patches),
+      // Above volume 1, a file runs its loops in full.
+      ...(isFull && { EPAXOS_VOLUME: '2' }),
+    },
     timeout: minutes * 60_000,
   })
   const exited = once(child, 'exit')
