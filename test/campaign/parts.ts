@@ -132,6 +132,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/upgrade/builds', 'test/cli/pack', '--jobs', '1'])],
   },
   {
+    name: 'formats',
+    summary: 'the store in the format of each release, against the store of that release',
+    steps: [tests(['--tiers', 'campaign', 'test/upgrade/commands'])],
+  },
+  {
     name: 'shards',
     summary: 'the recipes of docs/shards.md, with real cluster clients on two shards under five events',
     steps: [{ program: 'test/failover/main.ts', args: ['--shards'] }],

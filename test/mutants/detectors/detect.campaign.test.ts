@@ -5,6 +5,7 @@ import { OPENINGS } from '../../model-checker/openings.ts'
 import { readOptions } from '../../model-checker/options.ts'
 import { search } from '../../model-checker/search.ts'
 import { MUTANTS } from '../list.ts'
+import { NEW_COMMAND, RELEASE_COMPARISON } from '../replica/formats.ts'
 import { detect } from './detect.ts'
 
 const test = suite('the detectors of mutants')
@@ -24,6 +25,12 @@ test('no detector kills the unchanged source', async () => {
   const tested = await detect({ name: '', patches: [], detector: RECOVERY_TEST }, 1)
   assert.not.ok(tested.killed, tested.verdict)
   assert.is.not(tested.effort, '0 tests')
+})
+
+test('a command that is added with `since` is as unknown in older formats as it is to their releases', async () => {
+  const detector = { by: 'test', file: RELEASE_COMPARISON } as const
+  const { killed, verdict } = await detect({ name: '', patches: [NEW_COMMAND], detector }, 5)
+  assert.not.ok(killed, verdict)
 })
 
 test('a patch that names an undefined variable does not count as killed', async () => {
