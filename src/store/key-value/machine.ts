@@ -125,7 +125,7 @@ export class KeyValueMachine implements StateMachine {
       version: calls.version,
       names: calls.names,
       useVersion: ({ format, machine }) => {
-        this.format = keyspace.format = reserved.format = formatOf(format)
+        this.format = keyspace.format = formatOf(format)
         calls.use(this.format, machine)
       },
     }

@@ -38,7 +38,7 @@ const LAGGING_SNAPSHOT_BYTES = 4 << 20
  * until the next change or {@link compact}.
  */
 export class Keyspace implements KeyedHashing {
-  /** The format of the cluster, which every command on this keyspace follows. */
+  /** The format of the cluster, which every command follows. That of {@link reserved} is not used. */
   format: Format = LATEST_FORMAT
   /** Called after each change of a key. Changes within an {@link attempt} are reported when it commits. */
   changed: ChangeListener | null = null

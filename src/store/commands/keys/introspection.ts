@@ -76,7 +76,7 @@ function formOfString(value: StringValue): string {
 }
 
 /** Returns the encoding that Redis 7.0 would report. */
-export function formOf({ type, elements }: Collection): string {
+function formOf({ type, elements }: Collection): string {
   if (type === 'stream') return 'stream'
   if (type === 'list') return 'quicklist'
   const isSmall =

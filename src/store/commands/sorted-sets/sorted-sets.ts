@@ -4,9 +4,8 @@ import type { Entry } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, SYNTAX, shown } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { counted, reads, writes } from '../handler/key-specs.ts'
-import { entriesAt, memberKey, memberScanOf, randomRanks, scan, writeMember } from '../handler/members.ts'
+import { entriesAt, memberKey, memberOf, memberScanOf, randomRanks, scan, writeMember } from '../handler/members.ts'
 import { SCORE_BYTES, scoreAt, scoreText } from '../handler/scores.ts'
-import { formOf } from '../keys/introspection.ts'
 import { countOf } from '../lists/lists.ts'
 import {
   putMember,
@@ -136,14 +135,22 @@ export const SORTED_SETS: Declarations = {
     help: ['key cursor [MATCH pattern] [COUNT count]', 'Iterates over the members.'],
     run: (context) => {
       const set = context.find(context.keys[0], 'zset')
-      if (context.keyspace.format.scansByScore && set !== null && formOf(set) === 'listpack') {
-        return scanByScore(context, set)
-      }
+      if (context.keyspace.format.scansByScore && set !== null && isCompact(set)) return scanByScore(context, set)
       scan(context, set?.elements, 2, ({ bytes, valueStart }) =>
         context.out.text(scoreText(scoreAt(bytes, valueStart))),
       )
     },
   },
+}
+
+/** Redis keeps a sorted set in its compact encoding up to this many members, each of at most so many bytes. */
+const MAX_COMPACT_MEMBERS = 128
+const MAX_COMPACT_BYTES = 64
+
+function isCompact(set: Collection): boolean {
+  if (set.count > MAX_COMPACT_MEMBERS) return false
+  for (const entry of set.elements.entries()) if (memberOf(entry).length > MAX_COMPACT_BYTES) return false
+  return true
 }
 
 /** Replies with the whole set, whatever the cursor and the count, as Redis does for its compact encoding. */
