@@ -1,8 +1,8 @@
-import { EpaxosError } from '../../../../core/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import type { CoreStatus } from '../../../../core/protocol/handle.ts'
 import type { Clock } from '../../../base/clock.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
-import { encodeGroup } from '../../../execution/groups.ts'
+import { encodeGroup, MAX_GROUP_BYTES, MAX_GROUP_COMMANDS } from '../../../execution/groups.ts'
 import type { MachineExpiries, StateMachine } from '../../../execution/machine.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
@@ -20,6 +20,15 @@ const ROUND = 200
  */
 const FAR_MS = 25
 const MAX_COMMANDS = 2000
+
+/** A round ends after the command that makes it longer than this. */
+const ROUND_BYTES = MAX_GROUP_BYTES / 4
+
+/** The limit for the expiries before a client's group. Both share a batch, with their headers and an allowance. */
+const MAX_BEFORE_BYTES = MAX_GROUP_BYTES - 1024
+
+/** The refusals of a round that pass by themselves. After any other, the same keys would be refused for ever. */
+const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
 
 /** The maximum number of expiry times that one turn checks. */
 const MAX_CHECKS = 4000
@@ -116,13 +125,15 @@ export class Expiries implements TurnPart {
   #next(walk: Iterator<Uint8Array | null>): Uint8Array[] {
     const max = Math.min(ROUND * Math.max(this.#options.core.peers.farthestMs / FAR_MS, 1), MAX_COMMANDS)
     const commands: Uint8Array[] = []
-    for (let checks = 0; checks < MAX_CHECKS && commands.length < max; checks++) {
+    for (let checks = 0, bytes = 0; checks < MAX_CHECKS && commands.length < max && bytes < ROUND_BYTES; checks++) {
       const { done, value } = walk.next()
       if (done === true) {
         this.#walk = null
         break
       }
-      if (value !== null) commands.push(value)
+      if (value === null) continue
+      commands.push(value)
+      bytes += value.length
     }
     return commands
   }
@@ -139,8 +150,8 @@ export class Expiries implements TurnPart {
       arm()
       this.#isRunning = true
     } catch (error) {
-      // The proposal queue is full. The next iteration finds these keys again.
-      if (!(error instanceof EpaxosError)) throw error
+      if (!(error instanceof EpaxosError && TRANSIENT.includes(error.code))) throw error
+      // The next iteration finds these keys again.
       this.#nextCheckMs = nowMs + CHECK_MS
     }
   }
@@ -168,7 +179,7 @@ export class Expiries implements TurnPart {
 
   /**
    * The expiries that must execute before a client's group, because it accesses their keys. Null if there are none, or
-   * if the group is malformed.
+   * if the group is malformed. Throws an `EpaxosError` with code `busy` if they do not fit, until rounds remove some.
    *
    * @param isRepeated the group is resent, or comes from the previous epoch
    */
@@ -194,7 +205,13 @@ export class Expiries implements TurnPart {
       throw error
     }
     try {
-      while (reader.next()) commands.push(...expiries.before(group, reader.commandStart, reader.commandEnd, passedMs))
+      for (let bytes = 0; reader.next(); ) {
+        for (const command of expiries.before(group, reader.commandStart, reader.commandEnd, passedMs)) {
+          bytes += 4 + command.length
+          if (commands.push(command) > MAX_GROUP_COMMANDS || bytes > MAX_BEFORE_BYTES)
+            throw new EpaxosError(ErrorCode.busy, 'too many keys of the request have just expired; retry shortly')
+        }
+      }
     } catch (cause) {
       // The commands have not been validated yet, so any client could cause this.
       throw refusalOf(cause)

@@ -1,14 +1,17 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { VirtualCluster } from '../../../../../bench/harness/virtual-cluster.ts'
-import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
+import { encodeGroup, GROUP_COUNT_AT } from '../../../../../src/consensus/execution/groups.ts'
+import type { MachineExpiries } from '../../../../../src/consensus/execution/machine.ts'
 import { onlyResult } from '../../../../../src/consensus/execution/results.ts'
 import { ANY_REQUESTER, type Consistency, type Respond } from '../../../../../src/consensus/node/base/requests.ts'
-import { Expiries, NO_EXPIRIES } from '../../../../../src/consensus/node/clients/time/expiries.ts'
+import { Expiries, type ExpiriesOptions, NO_EXPIRIES } from '../../../../../src/consensus/node/clients/time/expiries.ts'
+import { EpaxosError, type ErrorCode } from '../../../../../src/core/base/errors.ts'
 import { ResultOutcome, readResult } from '../../../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { setCommand } from '../../../../../src/store/encoding/string-commands.ts'
 import { WALL_MS } from '../../../../simulator/cluster/process.ts'
+import { throws } from '../../../../support/throws.ts'
 import { volume } from '../../../../support/volumes.ts'
 
 const test = suite('keys expire')
@@ -89,20 +92,71 @@ test('a replica that is down delays the expiries it is responsible for by half a
   }
 })
 
-test('a round that was stalled for long, as without a majority, is followed by the next one immediately', () => {
-  let nowMs = 1
-  const rounds: Respond[] = []
-  const expiries = new Expiries({
-    machine: { timestamps: { stamp: () => {}, expiries: { ...NO_EXPIRIES, nextMs: 0, due: () => [getCommand('k')] } } },
-    time: { now: () => nowMs, passed: () => nowMs },
-    clock: { now: () => nowMs },
-    core: { id: 0, peers: { alive: () => true, farthestMs: 0 } },
+/** The expiries of a single member, at which something is always due. */
+function expiriesOf(
+  given: Partial<MachineExpiries>,
+  submit: ExpiriesOptions['proposals']['submit'],
+  now = () => 1,
+  farthestMs = 0,
+): Expiries {
+  return new Expiries({
+    machine: { timestamps: { stamp: () => {}, expiries: { ...NO_EXPIRIES, nextMs: 0, ...given } } },
+    time: { now, passed: now },
+    clock: { now },
+    core: { id: 0, peers: { alive: () => true, farthestMs } },
     members: 1,
     requestTimeoutMs: 2000,
     notReady: () => null,
     arm: () => {},
-    proposals: { submit: (_, __, respond) => void rounds.push(respond) },
+    proposals: { submit },
   })
+}
+
+const LONG_KEY_COMMAND = getCommand('k'.repeat(8192))
+
+test('distant members expire long keys in rounds that fit into a group', () => {
+  let [nowMs, count] = [1, 0]
+  const due = Array<Uint8Array>(2000).fill(LONG_KEY_COMMAND).values()
+  const submit = (group: Uint8Array, _: number, respond: Respond) => {
+    count += Buffer.from(group).readUInt32LE(GROUP_COUNT_AT)
+    rounds.push(respond)
+  }
+  const rounds: Respond[] = []
+  const expiries = expiriesOf({ due: () => due }, submit, () => nowMs, 300)
+  for (; nowMs < 2000; nowMs += 100) {
+    rounds.pop()?.({ outcome: 'done', results: new Uint8Array(0) })
+    expiries.turned(nowMs + 50)
+  }
+  assert.is(count, 2000)
+})
+
+test('a round is retried only after a refusal that passes', () => {
+  const turnWith = (code: ErrorCode) => () =>
+    expiriesOf({ due: () => [getCommand('k')] }, () => {
+      throw new EpaxosError(code, 'refused')
+    }).turned(1)
+  for (const code of ['busy', 'disk_full', 'clock'] as const) turnWith(code)()
+  for (const code of ['too_large', 'bad_command'] as const) throws(turnWith(code), code)
+})
+
+test('a group whose due keys do not fit before it is refused as busy, and the rest of it is not examined', () => {
+  let calls = 0
+  // A JSON command derives its keys from arguments that may be much shorter.
+  const before = () => {
+    calls++
+    return Array<Uint8Array>(300).fill(LONG_KEY_COMMAND)
+  }
+  const expiries = expiriesOf({ before }, () => {})
+  throws(() => expiries.before(encodeGroup(Array(100).fill(getCommand('k')))), 'busy')
+  assert.is(calls, 2)
+  assert.ok(expiries.before(encodeGroup([getCommand('k')])))
+})
+
+test('a round that was stalled for long, as without a majority, is followed by the next one immediately', () => {
+  let nowMs = 1
+  const rounds: Respond[] = []
+  const submit = (_: Uint8Array, __: number, respond: Respond) => void rounds.push(respond)
+  const expiries = expiriesOf({ due: () => [getCommand('k')] }, submit, () => nowMs)
   expiries.turned(nowMs)
   nowMs += 10_000
   rounds[0]?.({ outcome: 'unknown', code: 'timeout', message: '' })
