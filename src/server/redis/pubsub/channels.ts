@@ -42,6 +42,8 @@ interface Message {
   readonly channel: Buffer
   readonly payload: Payload
   readonly about: Uint8Array | null
+  /** The patterns that are left if the delivery was interrupted; otherwise null. */
+  patterns: IterableIterator<[string, Set<RedisSession>]> | null
 }
 
 function bytesOf({ channel, payload, about }: Message): number {
@@ -190,9 +192,13 @@ export class Channels {
    */
   publish(kind: Message['kind'], channel: Buffer, payload: Payload, about: Uint8Array | null = channel): number {
     if (this.#listeners[kind].size + this.#listeners.patterns.size === 0) return 0
-    if ((this.#spentMs ?? 0) < TURN_MS) return this.#deliverTimed({ kind, channel, payload, about })
+    const given: Message = { kind, channel, payload, about, patterns: null }
+    if ((this.#spentMs ?? 0) < TURN_MS) {
+      const count = this.#deliverTimed(given)
+      if (given.patterns === null) return count
+    }
     const message = {
-      kind,
+      ...given,
       channel: Buffer.from(channel),
       payload: typeof payload === 'function' ? payload : Buffer.from(payload),
       about: about === null ? null : Buffer.from(about),
@@ -211,7 +217,7 @@ export class Channels {
   #deliverTimed(message: Message): number {
     if (this.#spentMs === null) this.#runtime.soon(() => this.#nextTurn())
     const startMs = this.#runtime.now()
-    const count = this.#deliver(message)
+    const count = this.#deliver(message, startMs)
     this.#spentMs = (this.#spentMs ?? 0) + this.#runtime.now() - startMs
     return count
   }
@@ -222,34 +228,41 @@ export class Channels {
     if (this.#waiting.size === 0) return
     for (const message of this.#waiting) {
       if ((this.#spentMs ?? 0) >= TURN_MS) break
+      this.#deliverTimed(message)
+      if (message.patterns !== null) break
       this.#waiting.delete(message)
       this.#waitingMemory.release(bytesOf(message))
-      this.#deliverTimed(message)
     }
     this.#flush()
   }
 
-  #deliver({ kind, channel, payload: message, about }: Message): number {
-    const name = channel.toString('latin1')
+  #deliver(delivery: Message, startMs: number): number {
+    const { kind, channel, payload: message, about } = delivery
+    const subscribers = delivery.patterns === null ? this.#listeners[kind].get(channel.toString('latin1')) : []
     const word = kind === 'channels' ? 'message' : 'smessage'
-    let count = this.#push(this.#listeners[kind].get(name), about, message, (out, bytes) => {
+    let count = this.#push(subscribers, about, message, (out, bytes) => {
       out.push(3)
       out.text(word)
       out.bytes(channel)
       out.bytes(bytes)
     })
     if (kind === 'shardChannels') return count
-    for (const [pattern, listeners] of this.#listeners.patterns) {
+    delivery.patterns ??= this.#listeners.patterns.entries()
+    for (const [pattern, listeners] of delivery.patterns) {
       const own = Buffer.from(pattern, 'latin1')
-      if (!matches(own, channel)) continue
-      count += this.#push(listeners, about, message, (out, bytes) => {
-        out.push(4)
-        out.text('pmessage')
-        out.bytes(own)
-        out.bytes(channel)
-        out.bytes(bytes)
-      })
+      if (matches(own, channel)) {
+        count += this.#push(listeners, about, message, (out, bytes) => {
+          out.push(4)
+          out.text('pmessage')
+          out.bytes(own)
+          out.bytes(channel)
+          out.bytes(bytes)
+        })
+      }
+      // The notification of a long key has a longer channel than `costOf` assumes, so it may take several turns.
+      if (channel.length > MAX_NAME_BYTES && this.#runtime.now() - startMs >= TURN_MS) return count
     }
+    delivery.patterns = null
     return count
   }
 

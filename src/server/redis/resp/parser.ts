@@ -11,7 +11,7 @@ const MAX_ARGUMENTS = 1 << 20
 /** Arguments beyond this number are dropped, too: even an empty one takes memory. */
 export const MAX_KEPT_ARGUMENTS = 1 << 17
 
-/** The size limit for patterns and names, which is the same as for keys. */
+/** The size limit for patterns and names. Keys may be longer. */
 export const MAX_NAME_BYTES = 1024
 
 /** The approximate memory overhead of an argument, or of any other item stored for a client. */

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { systemRuntime } from '../../../../src/consensus/base/runtime.ts'
 import { Channels, type SubscriptionKind } from '../../../../src/server/redis/pubsub/channels.ts'
 import type { RedisSession } from '../../../../src/server/redis/state/session.ts'
+import { ALL_ROLES } from '../../../../src/store/encoding/roles.ts'
 import { FakeRequests } from '../../../support/clusters/fake-requests.ts'
 
 const test = suite('subscribers after a loss of published messages')
@@ -25,6 +26,33 @@ test('those of other channels are disconnected, even if the name starts like tha
   assert.ok(isDisconnected('channels', '__keys:invalidate'))
   assert.ok(isDisconnected('patterns', '__key*'))
   assert.ok(isDisconnected('shardChannels', '__keyspace@0__:key'))
+})
+
+test('the notification of a long key is matched over several turns, and no later message overtakes it', () => {
+  let nowMs = 0
+  const turns: (() => void)[] = []
+  const runtime = { ...systemRuntime, now: () => nowMs, soon: (turn: () => void) => void turns.push(turn) }
+  const { budget } = new FakeRequests(0)
+  const channels = new Channels(runtime, budget, () => {})
+  const received: string[] = []
+  const push = (bytes: Uint8Array) => {
+    nowMs += 10
+    received.push(Buffer.from(bytes).toString().split('\r\n').at(-2) as string)
+  }
+  const names = { channels: new Set(), patterns: new Set(), subscriptionCost: 0 }
+  const session = { ...names, version: 2, principal: { roles: ALL_ROLES }, wire: { push } } as unknown as RedisSession
+  const long = `__keyspace@0__:${'k'.repeat(8192)}`
+  channels.add('channels', 'news', session)
+  for (let i = 1; i <= 12; i++) channels.add('patterns', `__key*${'k'.repeat(i)}*`, session)
+  for (const event of ['set', 'del']) channels.publish('channels', Buffer.from(long), Buffer.from(event))
+  channels.publish('channels', Buffer.from('news'), Buffer.from('later'))
+  const counts = [received.length]
+  for (const turn of turns) {
+    turn()
+    counts.push(received.length)
+  }
+  assert.equal(counts.slice(0, 3), [5, 10, 17])
+  assert.equal(received, [...Array(12).fill('set'), ...Array(12).fill('del'), 'later'])
 })
 
 test.run()
