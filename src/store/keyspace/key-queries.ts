@@ -6,7 +6,7 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { meter } from '../base/meter.ts'
 import { Profiler } from '../base/profiler.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
-import { EMPTY, MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
+import { EMPTY, keyWeight, MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
 import {
   MAX_PAGE_KEYS,
   PAGE_HEADER_BYTES,
@@ -191,7 +191,8 @@ function scan(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number,
   for (let homes = 0; position < POSITIONS && left > 0 && homes < HOMES_PER_SCAN; homes++) {
     position = keyspace.index.collect(position, found)
     for (const record of found.splice(0)) {
-      if (writeFound(records, record, bytes[start + 1] as number, prefix, result)) left--
+      if (writeFound(records, record, bytes[start + 1] as number, prefix, result))
+        left -= keyWeight(records.keyLength(record))
     }
   }
   result.patchU32(cursorAt, position === POSITIONS ? 0 : position)

@@ -5,6 +5,7 @@ import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import { type Blocking, type CommandDefinition, timeoutOf } from '../../../store/commands/handler/definition.ts'
 import { type BoundArguments, optionAt } from '../../../store/commands/handler/key-specs.ts'
 import { type CommandResult, ResultOutcome } from '../../../store/encoding/command-results.ts'
+import { keyWeight } from '../../../store/encoding/commands.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Keyspace } from '../../../store/keyspace/keyspace.ts'
@@ -124,7 +125,7 @@ class Wait implements BlockedClient {
   get plan(): Plan {
     const { port, session } = this.#call
     port.waiters.enter(this)
-    session.commandBytes = WATCHED_KEY_BYTES * this.keys.length
+    session.commandBytes = WATCHED_KEY_BYTES * this.keys.reduce((sum, { length }) => sum + keyWeight(length), 0)
     session.endWait = (why) => this.woken(why)
     session.isWorker = true
     if (session.hasEnded || session.isDismissed) this.woken('gone')

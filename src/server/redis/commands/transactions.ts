@@ -1,6 +1,6 @@
 import { reads } from '../../../store/commands/handler/key-specs.ts'
 import { type CommandResult, NO_TAG, readStat } from '../../../store/encoding/command-results.ts'
-import { statCommand } from '../../../store/encoding/commands.ts'
+import { keyWeight, statCommand } from '../../../store/encoding/commands.ts'
 import { localKeys } from '../../../store/requests.ts'
 
 import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
@@ -67,10 +67,11 @@ export function endWatch(session: RedisSession, { replica }: Port): void {
 function watch(call: RedisCall): Plan {
   const { session } = call
   if (session.queue !== null) return refused('ERR WATCH inside MULTI is not allowed')
-  const watched = session.watched ?? { conditions: [], watches: [], pending: 0 }
+  const watched = session.watched ?? { conditions: [], watches: [], weight: 0, pending: 0 }
   const keys = call.args.slice(1).map((_, at) => Uint8Array.from(call.key(at + 1)))
-  if (watched.conditions.length + keys.length > MAX_WATCHED)
-    throw new RedisError(`ERR too many watched keys: must be at most ${MAX_WATCHED}`)
+  const weight = keys.reduce((sum, { length }) => sum + keyWeight(length), 0)
+  if (watched.weight + weight > MAX_WATCHED)
+    throw new RedisError(`ERR too many watched keys: must be at most ${MAX_WATCHED}, counting each once per KiB`)
   const stats = keys.map((key) => statCommand(key, { time: false }))
   const plan = reading(stats, (out, results) => {
     const conditions = keys.map((key, at) => {
@@ -82,6 +83,7 @@ function watch(call: RedisCall): Plan {
     // The keys may have been unwatched in the meantime.
     if (session.watched !== watched) return
     watched.conditions.push(...conditions)
+    watched.weight += weight
     const watch = localKeys(call.port.replica)?.watch(conditions)
     if (watch !== undefined) watched.watches.push(watch)
   })

@@ -5,7 +5,7 @@ import type { Woken } from '../blocking/waiting.ts'
 import { COST_BYTES, MAX_NAME_BYTES } from '../resp/parser.ts'
 import type { Queue } from './queue.ts'
 
-/** The memory of a key that a client watches or is blocked on, at most. */
+/** The memory of a key that a client watches or is blocked on, at most, per unit of its `keyWeight`. */
 export const WATCHED_KEY_BYTES: number = MAX_NAME_BYTES + 4 * COST_BYTES
 
 /** The keys that must not change before `EXEC`. */
@@ -14,6 +14,8 @@ export interface Watched {
   readonly conditions: WatchedKey[]
   /** Local watches, which cover the writes that this replica has executed and that its readers may have seen. */
   readonly watches: KeyWatch[]
+  /** The total `keyWeight` of the keys of the conditions. */
+  weight: number
   /** The number of `WATCH` commands that are in flight or have failed. */
   pending: number
 }
@@ -81,7 +83,7 @@ export class RedisSession {
 
   /** The approximate memory that the replica holds for this client, apart from its input and output, in bytes. */
   get heldBytes(): number {
-    const watchedBytes = WATCHED_KEY_BYTES * (this.watched?.conditions.length ?? 0)
+    const watchedBytes = WATCHED_KEY_BYTES * (this.watched?.weight ?? 0)
     return (this.queue?.bytes ?? 0) + watchedBytes + this.subscriptionCost + this.commandBytes
   }
 

@@ -1,10 +1,12 @@
 import { effortOf, matches } from '../../base/glob.ts'
 import { retainedCopy } from '../../base/scratch.ts'
+import { keyWeight } from '../../encoding/commands.ts'
 import { databaseSizes, shownKey } from '../../encoding/databases.ts'
 import { MAX_PAGE_KEYS, ScanType } from '../../encoding/queries.ts'
 import { Role } from '../../encoding/roles.ts'
 import { TYPES } from '../../keyspace/collection.ts'
 import { scanTypeOf, visitKeys } from '../../keyspace/key-queries.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Arguments, ReplyError, SYNTAX } from '../handler/arguments.ts'
 import type { CommandContext } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
@@ -77,7 +79,7 @@ export const CURSORS: number = 2 ** 32
 /** The default of the option `COUNT`. */
 export const FEW_KEYS = 10
 
-/** These limits keep matching one name below about 100,000 steps. */
+/** These limits keep matching one name, or each KiB of a key, below about 100,000 steps. */
 const MAX_NAME_BYTES = 1024
 const MAX_EFFORT = 128
 
@@ -169,13 +171,18 @@ function sizeOf({ keyspace, database }: CommandContext): number {
   return databaseSizes(keyspace.size, keyspace.marked)[database] as number
 }
 
+/** In format 13 no key is longer than 1 KiB, so this is the number of keys. */
+function weightOf(keyspace: Keyspace): number {
+  return keyspace.entries().reduce((sum, record) => sum + keyWeight(keyspace.records.keyLength(record)), 0)
+}
+
 /** Deletes the keys of the database. Returns false, and deletes none, if that has to visit more than `maxKeys`. */
 function flush(context: CommandContext, maxKeys: number): boolean {
   const { keyspace } = context
   const size = sizeOf(context)
   if (size === 0) return true
   if (size === keyspace.size) keyspace.clear()
-  else if (keyspace.size > maxKeys) return false
+  else if (keyspace.size > maxKeys || (Number.isFinite(maxKeys) && weightOf(keyspace) > maxKeys)) return false
   else for (const key of findKeys(context, ALL_KEYS).keys) keyspace.remove(key, 0, key.length)
   return true
 }

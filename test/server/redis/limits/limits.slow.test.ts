@@ -2,8 +2,12 @@ import { connect } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
 import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
+import { putCommand } from '../../../../src/store/encoding/commands.ts'
+import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
+import { storedKey } from '../../../../src/store/encoding/databases.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { until } from '../../../support/until.ts'
@@ -210,6 +214,57 @@ test('FLUSHDB deletes the keys of one database, however many others have', async
   assert.equal([await one.ask('flushdb'), await one.ask('dbsize')], ['+OK', ':0'])
   await one.ask('select 0')
   assert.equal([await one.ask('dbsize'), await one.ask('flushall')], [':10000', '+OK'])
+})
+
+test('the steps of SCAN and FLUSHDB take fewer keys if those are long', async () => {
+  const one = client()
+  await one.ask('select 1')
+  for (let from = 0; from < 15_000; from += 5000) {
+    await replyTo(one, ['mset', ...words(5000).flatMap((key) => [`${from}${key}`, 'v'])])
+  }
+  await one.ask('select 2')
+  for (const part of 'abcdefghijklm')
+    await replyTo(one, ['mset', ...words(400, 8189).flatMap((key) => [part + key, 'v'])])
+  const foundBy = async (...options: string[]) => {
+    return Number(/^\*2 \S+ \d+ \*(\d+)/.exec(await replyTo(one, ['scan', '0', 'count', '1000', ...options]))?.[1])
+  }
+  // A step ends after a whole bucket, which may have a few keys.
+  const [plain, matching] = [await foundBy(), await foundBy('match', `${'*.'.repeat(8)}*`)]
+  assert.equal([await one.ask('flushdb'), await one.ask('dbsize'), await one.ask('flushall')], ['+OK', ':0', '+OK'])
+  assert.ok(plain >= 125 && plain < 135 && matching >= 32 && matching < 42, `${plain} and ${matching} keys`)
+})
+
+test('FLUSHDB is not one command if the keys are few but long', () => {
+  const machine = new KeyValueMachine()
+  const run = (bytes: Uint8Array) => {
+    const result = new ResultBuffer()
+    result.begin()
+    machine.stamp(bytes, 0, bytes.length, () => 1)
+    machine.apply(bytes, 0, bytes.length, result)
+    return Buffer.from(result.copy().subarray(1)).toString()
+  }
+  const flush = (database: number) => run(dataCommand('tryflushdb', [], [], 2, true, database))
+  for (const key of words(2499, 8192)) run(putCommand(key, ''))
+  const other = putCommand(storedKey(1, Buffer.from('other')), '')
+  run(other)
+  assert.is(flush(1), ':1\r\n')
+  for (const command of [other, putCommand('k'.repeat(8192), '')]) run(command)
+  assert.equal([flush(1), flush(0)], [':0\r\n', ':0\r\n'])
+})
+
+test('keys that a client watches or is blocked on count by their length', async () => {
+  const { budget } = requestsOf(replicas.replica(0))
+  const keys = words(400, 8192)
+  const [watcher, worker] = [client(), client()]
+  const before = budget.metrics.budgetUsedBytes
+  for (const _ of 'ab') assert.is(await replyTo(watcher, ['watch', ...keys]), '+OK')
+  assert.ok(budget.metrics.budgetUsedBytes - before > 800 * 8192, `${budget.metrics.budgetUsedBytes - before} bytes`)
+  assert.match(await replyTo(watcher, ['watch', ...keys]), /^-ERR too many watched keys/)
+  watcher.close()
+  await until(() => budget.metrics.budgetUsedBytes - before < 1 << 20, 'the release of the watched keys')
+  worker.write(command(['blpop', ...keys, '0']))
+  await client().untilReply('info clients', /blocked_clients:1/)
+  assert.ok(budget.metrics.budgetUsedBytes - before > 400 * 8192, `${budget.metrics.budgetUsedBytes - before} bytes`)
 })
 
 test.run()
