@@ -123,4 +123,25 @@ test('a watch resumes on a replica that was restarted before the changes, and mi
   await replicas.close()
 })
 
+test('a watch lists the longest keys, and resumes among them on another replica', async () => {
+  const replicas = await Replicas.open()
+  const db = await connect(replicas.urls)
+  // With these values, each response ends after one key.
+  const keys = [1024, 1025, 1026, 1027, 8191, 8192].map((length) => new Uint8Array(length).fill(0xfb))
+  await Promise.all(keys.map((key) => db.put(key, new Uint8Array(256 << 10))))
+  const lengths: number[] = []
+  for (let [token, id] = ['present', 0]; lengths.at(-1) !== 0; id++) {
+    const replica = replicas.replica(id % 3)
+    await replica.get('barrier')
+    for await (const batch of replica.watch('', { token }).batches()) {
+      for (const { keyBytes } of batch.changes) if (!lengths.includes(keyBytes.length)) lengths.push(keyBytes.length)
+      token = batch.token
+      break
+    }
+  }
+  assert.equal(lengths.sort(), [0, ...keys.map(({ length }) => length)])
+  await db.close()
+  await replicas.close()
+})
+
 test.run()

@@ -1,4 +1,4 @@
-import { hexOf } from '../../core/base/bytes.ts'
+import { fromLatin1, hexOf, latin1 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Vector } from '../../core/engine/engine.ts'
 import type { Executed, SlotRange } from '../../core/protocol/executed.ts'
@@ -80,13 +80,17 @@ export interface WatchPosition {
 /**
  * The text form of a watch token: cluster and epoch as in other tokens; the executed prefixes; ranges of executed slots
  * after a gap, as `row:first+count`; log and position; `k` and the key in hexadecimal. For example
- * `3f9a1c02-0-12.7.3-1:9+2-5be01a44-120-`.
+ * `3f9a1c02-0-12.7.3-1:9+2-5be01a44-120-`. A key above 1 KiB follows {@link LONG_KEY_MARK} in base64url instead, so that
+ * one of 8 KiB fits into the headers of an HTTP request.
  */
 const SLOT = '\\d{1,15}'
 const RUN = `\\d{1,2}:${SLOT}\\+${SLOT}`
+export const LONG_KEY_MARK = 'K'
+const MAX_HEX_KEY_BYTES = 1024
+const KEY = `k(?:[0-9a-f]{2}){0,${MAX_HEX_KEY_BYTES}}|${LONG_KEY_MARK}(?:[\\w-]{4}){0,2730}[\\w-]{2,4}`
 const CHANGES = new RegExp(
   `^([0-9a-f]{8})-(\\d{1,10})-(${SLOT}(?:\\.${SLOT}){0,15})-((?:${RUN}(?:,${RUN})*)?)-` +
-    `([0-9a-f]{8})-(${SLOT})-(k(?:[0-9a-f]{2}){0,1024})?$`,
+    `([0-9a-f]{8})-(${SLOT})-(${KEY})?$`,
 )
 
 export function encodeWatchToken(
@@ -94,7 +98,7 @@ export function encodeWatchToken(
   { seen, log, position, after }: WatchPosition,
 ): string {
   const runs = seen.runs.map(({ row, first, count }) => `${row}:${first}+${count}`).join(',')
-  const key = after === null ? '' : `k${hexOf(after)}`
+  const key = after === null ? '' : encodeKey(after)
   return `${clusterId.slice(0, CLUSTER_DIGITS)}-${epoch}-${seen.prefix.join('.')}-${runs}-${log}-${position}-${key}`
 }
 
@@ -121,7 +125,7 @@ export function decodeWatchToken(
   if (seen.prefix.length !== rows || seen.runs.some(({ row }) => row >= rows)) {
     throw new EpaxosError(ErrorCode.malformed, 'invalid token: it does not match the members of this cluster')
   }
-  return { seen, log, position: Number(position), after: key === undefined ? null : bytesOf(key.slice(1)) }
+  return { seen, log, position: Number(position), after: key === undefined ? null : decodeKey(key) }
 }
 
 function runOf(text: string): SlotRange {
@@ -129,6 +133,13 @@ function runOf(text: string): SlotRange {
   return { row, first, count }
 }
 
-function bytesOf(hex: string): Uint8Array {
-  return Uint8Array.from({ length: hex.length / 2 }, (_, i) => Number.parseInt(hex.slice(2 * i, 2 * i + 2), 16))
+function encodeKey(key: Uint8Array): string {
+  if (key.length <= MAX_HEX_KEY_BYTES) return `k${hexOf(key)}`
+  return LONG_KEY_MARK + btoa(latin1(key)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
+}
+
+function decodeKey(marked: string): Uint8Array {
+  const text = marked.slice(1)
+  if (marked[0] === LONG_KEY_MARK) return fromLatin1(atob(text.replaceAll('-', '+').replaceAll('_', '/')))
+  return Uint8Array.from({ length: text.length / 2 }, (_, i) => Number.parseInt(text.slice(2 * i, 2 * i + 2), 16))
 }

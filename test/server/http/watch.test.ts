@@ -90,6 +90,22 @@ test('changes arrive in order, and a watch resumes on another replica after the 
   elsewhere.close()
 })
 
+test('an id among the longest keys fits into a header, and into the query', async () => {
+  const keys = ['a', 'b'].map((name) => `long/${name}`.padEnd(8192, '~'))
+  // With this value, the first batch ends after one key.
+  for (const key of keys) await replicas.replica(0).put(key, key === keys[0] ? 'v'.repeat(256 << 10) : '')
+  const { value } = await replicas.replica(0).watch('long/', { present: true }).batches().next()
+  const token = value?.token as string
+  for (const [query, lastId] of [
+    ['', token],
+    [`&token=${token}`, ''],
+  ] as const) {
+    const events = await Events.open(0, `?prefix=long/${query}`, lastId)
+    assert.equal(events.seen, [{ put: keys[1], value: '' }, { current: true }])
+    events.close()
+  }
+})
+
 test('the existing keys are sent first, if requested', async () => {
   for (const name of ['b', 'a']) await ask(url(), 'PUT', `/kv/present/${name}`, name)
   const events = await Events.open(1, '?prefix=present/&present=true')

@@ -4,7 +4,7 @@ import { isRange } from '../../../../core/engine/footprint.ts'
 import { ProtocolError } from '../../../../core/protocol/assert.ts'
 import { contains, type Executed, has, type SlotRange, united } from '../../../../core/protocol/executed.ts'
 import type { CoreStatus } from '../../../../core/protocol/handle.ts'
-import { decodeWatchToken, encodeWatchToken, type WatchPosition } from '../../../codec/token.ts'
+import { decodeWatchToken, encodeWatchToken, LONG_KEY_MARK, type WatchPosition } from '../../../codec/token.ts'
 import type { Executor } from '../../../execution/executor.ts'
 import type { ChangeListener, Watchable } from '../../../execution/machine.ts'
 import { ResultWriter, Status } from '../../../execution/results.ts'
@@ -34,7 +34,7 @@ const SCAN_BYTES = 2 << 20
 /** The cost of scanning an instance, in addition to its changes. */
 const BLOCK_WORK = 256
 
-/** Tokens that replicas issue are much shorter. A longer token would make each instance expensive to check. */
+/** The limit for a token without a long key, far above those that replicas issue. More ranges are slow to check. */
 const MAX_TOKEN_LENGTH = 8192
 
 /** The time per turn for watches. */
@@ -130,7 +130,8 @@ export class Watches implements TurnPart {
   submit(group: Uint8Array, respond: Respond): void {
     const { clock, arm } = this.#options
     const { prefix, token } = decodeWatch(group)
-    if (token.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
+    const [position = ''] = token.split(LONG_KEY_MARK, 1)
+    if (position.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
     if (this.#waiting.size === MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
     if (this.#options.machine.watches === undefined) {
       throw new EpaxosError(ErrorCode.badCommand, 'this state machine does not support watches')
