@@ -1,5 +1,6 @@
 import { TABLE } from '../../server/redis/commands/index.ts'
 import { MAX_COMMAND_BYTES } from '../../server/redis/resp/parser.ts'
+import { LATEST_FORMAT } from '../../store/base/format.ts'
 import { MAX_NAME_BYTES } from '../../store/commands/streams/consumer-group.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import { DATABASES, storedKey } from '../../store/encoding/databases.ts'
@@ -9,8 +10,6 @@ import { keyText, scanBySize } from './keys.ts'
 import { type Item, sizeOf } from './pieces.ts'
 import type { Server } from './server.ts'
 import type { Source } from './source.ts'
-
-const LARGE_VALUE = `a value or element above ${MAX_VALUE_BYTES} bytes`
 
 /** What a Redis uses that epaxos does not support. Each warning and note is one line of text. */
 export interface Findings {
@@ -132,7 +131,7 @@ class KeyCensus {
     else if (type === 'string') {
       const length = (await ask(['STRLEN', key])) as number
       this.bytes += length
-      if (length > MAX_VALUE_BYTES) problems.add(LARGE_VALUE)
+      if (length > LATEST_FORMAT.maxStringBytes) problems.add(`a string above ${LATEST_FORMAT.maxStringBytes} bytes`)
     } else {
       for await (const items of reader(ask, key)) {
         for (const item of items) {
@@ -149,6 +148,6 @@ function problemOf({ command, args }: Item): string | null {
   if (command.startsWith('XGROUP') && args.some(({ length }) => length > MAX_NAME_BYTES)) {
     return `a group or consumer name above ${MAX_NAME_BYTES} bytes`
   }
-  if (args.some(({ length }) => length > MAX_VALUE_BYTES)) return LARGE_VALUE
+  if (args.some(({ length }) => length > MAX_VALUE_BYTES)) return `an element above ${MAX_VALUE_BYTES} bytes`
   return sizeOf(args) > MAX_COMMAND_BYTES ? `a stream entry above ${MAX_COMMAND_BYTES} bytes` : null
 }

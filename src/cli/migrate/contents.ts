@@ -1,3 +1,4 @@
+import { MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import type { Ask } from './connection.ts'
 import { batchesOf, type Item, Pager, type Pieces, pairs } from './pieces.ts'
 import { readStream } from './streams.ts'
@@ -17,9 +18,22 @@ export const READERS: ReadonlyMap<string, Reader> = new Map([
 /** The reply of `PTTL` and `HPEXPIRETIME` if there is no TTL. That for a missing key or field is negative, too. */
 export const NO_TTL = -1
 
+/** A long string is read in pieces of this size. Its digest depends on that, so all servers must use the same. */
+const ZEROS = Buffer.alloc(256 << 10)
+
 async function* readString(ask: Ask, key: Buffer): Pieces {
-  const value = (await ask(['GET', key])) as Buffer | null
-  if (value !== null) yield [{ command: 'SET', args: [value] }]
+  const length = (await ask(['STRLEN', key])) as number
+  if (length <= MAX_VALUE_BYTES) {
+    const value = (await ask(['GET', key])) as Buffer | null
+    if (value !== null) yield [{ command: 'SET', args: [value] }]
+    return
+  }
+  for (let start = 0; start < length; start += ZEROS.length) {
+    const end = start + ZEROS.length
+    const piece = (await ask(['GETRANGE', key, String(start), String(end - 1)])) as Buffer
+    // A later piece pads the string with zeros.
+    yield end < length && piece.equals(ZEROS) ? [] : [{ command: 'SETRANGE', args: [String(start), piece] }]
+  }
 }
 
 async function* readList(ask: Ask, key: Buffer): Pieces {

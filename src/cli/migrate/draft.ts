@@ -25,14 +25,14 @@ function tagOf(slot: number): number {
 }
 
 /**
- * The unfinished copy of one key. A collection is built under a temporary name in the target, and then renamed, so
+ * The unfinished copy of one key. A collection or a long string is built under a temporary name, and then renamed, so
  * clients never see a part of it. The methods reject with a `ReplyError` if the target refuses a command.
  */
 export class Draft {
   readonly #target: Ask
   readonly #key: Buffer
   readonly #name: Buffer
-  /** The value of a string, which needs no temporary key. */
+  /** The value of a short string, which needs no temporary key. */
   #value: Buffer | null = null
   #exists = false
   /** Whether the hash has an extra field, which keeps it in existence if all the fields written so far expire. */

@@ -24,13 +24,15 @@ const withRedis = requiring(test, 'Redis 8')
 const LARGE = 1000 * Number(process.env.EPAXOS_LIST_MB ?? 1)
 const DAY_MS = 86_400_000
 
+let machine: KeyValueStore
 let replicas: Replicas
 let server: RedisServer
 
 test.before.each(async () => {
   // A piece of the usual size exceeds this limit.
   const commandLimits = { maxReplyBytes: 500_000 }
-  replicas = await Replicas.open({ count: 1, machine: () => new KeyValueStore(), commandLimits })
+  machine = new KeyValueStore()
+  replicas = await Replicas.open({ count: 1, machine: () => machine, commandLimits })
   server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
 })
 test.after.each(async () => {
@@ -229,16 +231,45 @@ withRedis('fails if the target lacks a database, evicts keys, or is a replica', 
   await assertRun(exporting(copy.port), 4, /the target must be a primary/)
 })
 
+withRedis('long strings and long keys make a round trip, without their runs of zeros', async () => {
+  const [source, copy] = [await startDebuggable(), await startDebuggable()]
+  await repeat(source, 3000, "'append', 'dense', kb")
+  await ask(source, `setbit sparse ${2 ** 27} 1`, 'setbit sparse 7 1', `setbit zeros ${2 ** 24 - 1} 0`)
+  await ask(source, `setbit ${'k'.repeat(8192)} ${2 ** 23} 1`, `pexpire dense ${DAY_MS}`)
+  await assertRun(['import', urlOf(source.port), '--check'], 0, /\nwarnings +none/)
+  await assertRun(importing(source.port), 0, /^4 keys +copied\n$/)
+  await assertRun(exporting(copy.port), 0, /^4 keys +copied\n$/)
+  assert.is(await ask(copy, 'debug digest'), await ask(source, 'debug digest'))
+  assert.match(await ask(copy, 'ttl dense'), /^:86\d{3}\r/)
+  assert.match(await ask(copy, 'info commandstats'), /cmdstat_setrange:calls=16,/)
+
+  await ask(source, 'setbit sparse 50000000 1', 'append zeros \0')
+  // The source changes while the first of these is copied.
+  const port = await before(server.port, 'SETRANGE', () => ask(source, 'setbit sparse 8 1', 'setbit zeros 8 1'))
+  await assertRun([...importing(source.port, port), '--replace'], 1, /^2 keys +equal\n.*1 keys +changed/s)
+})
+
+withRedis('a target at format 13 refuses long strings and long keys one by one, and keeps no part', async () => {
+  const source = await startRedis()
+  machine.versioning.useVersion({ format: 13, machine: 0 })
+  await ask(source, 'setbit large 0 1', `setbit large ${2 ** 23} 1`, `set ${'k'.repeat(1025)} 1`, 'set small 1')
+  const { code, stdout, stderr } = await runCli(importing(source.port))
+  assert.equal([code, stdout.replaceAll(/ +/g, ' ')], [1, '1 keys copied\n2 keys refused\n'])
+  assert.match(stderr, /string exceeds maximum allowed size \(1048576 bytes\): database 0: "large"/)
+  assert.match(stderr, /a key has at most 1024 bytes: database 0: "kkk/)
+  assert.equal(await converse(server.port, ['keys *']), ['*1 $5 small'])
+})
+
 withRedis(
   'import --check lists what is unsupported, and a plain import warns of the keys that it refuses',
   async () => {
     const source = await startRedis('--databases', '17', '--enable-debug-command', 'yes')
     const check = ['import', urlOf(source.port), '--check']
-    await ask(source, `set ${'k'.repeat(1024)} 1`, 'hset hash a 1', 'xadd stream * a 1', 'debug sleep 0')
+    await ask(source, `set ${'k'.repeat(8192)} 1`, 'hset hash a 1', 'xadd stream * a 1', 'debug sleep 0')
     await assertRun(importing(source.port), 0, /^3 keys +copied/)
     await assertRun(check, 0, /\nwarnings +none\nnotes +unsupported administrative command DEBUG: 1 calls\n$/)
 
-    const [large, long] = ['v'.repeat(2 ** 20 + 1), 'k'.repeat(1023)]
+    const [large, long] = ['v'.repeat(2 ** 20 + 1), 'k'.repeat(8191)]
     await ask(source, 'geoadd geo 1 1 a', 'geoadd geo 2 2 b', 'client tracking off', 'object freq hash')
     await ask(source, 'config set maxmemory-policy allkeys-lru', `set page ${large}`, 'select 1', `set ${long} 1`)
     await ask(source, `rpush list ${'a '.repeat(200)}${large}`, `xgroup create named ${long} 0 mkstream`)
@@ -249,9 +280,9 @@ withRedis(
       'unsupported command OBJECT FREQ: 1 calls',
       'unsupported eviction policy allkeys-lru: 0 keys evicted; a full cluster refuses writes instead',
       'cannot copy a group or consumer name above 256 bytes: 1 keys, such as database 1: "named"',
-      `cannot copy a name above 1022 bytes: 1 keys, such as database 1: "${long.slice(0, 199)}…"`,
+      `cannot copy a name above 8190 bytes: 1 keys, such as database 1: "${long.slice(0, 199)}…"`,
       'cannot copy a stream entry above 4194304 bytes: 1 keys, such as database 1: "wide"',
-      'cannot copy a value or element above 1048576 bytes: 2 keys, such as database 0: "page"',
+      'cannot copy an element above 1048576 bytes: 1 keys, such as database 1: "list"',
     ]
     const checked = await runCli(check)
     assert.equal([checked.code, /\nwarnings +(.*)\nnotes/s.exec(checked.stdout)?.[1]?.split(/\n +/)], [1, warnings])
@@ -265,7 +296,7 @@ withRedis(
       lines.slice(0, expected.length),
       expected.map((warning) => `epaxos: warning: ${warning}`),
     )
-    assert.match(stdout, /^1 keys +copied\n3 keys +equal\n5 keys +refused\n$/)
+    assert.match(stdout, /^2 keys +copied\n3 keys +equal\n4 keys +refused\n$/)
 
     await ask(source, 'select 16', 'set far 1', 'acl setuser default -hscan')
     await assertRun(check, 1, /a database above 15: 1 keys.*unreadable contents \(NOPERM\): 1 keys/s)
