@@ -50,7 +50,8 @@ export interface ClientParts {
  * Every method rejects with a `CommandError`. Its `outcome` is `refused` if the command was certainly not applied, or
  * `unknown` if it may have been applied, or may still be. Its `code` is one of `timeout`, `not_ready`, `clock`,
  * `foreign_cluster`, `busy`, `disk_full`, `read_only`, `closed`, `session_expired`, `result_gone`, `bad_command`,
- * `too_large` and `aborted`. Keys are 1 to 1024 bytes long, values up to 1 MiB; strings are encoded as UTF-8.
+ * `too_large` and `aborted`. Keys are 1 to 8,192 bytes long, or up to 1,024 until the cluster is upgraded from 0.3.0.
+ * A value that is written has up to 1 MiB. Strings are encoded as UTF-8.
  */
 export class Client<Machine = unknown> {
   readonly #pipeline: Pipeline
@@ -110,7 +111,8 @@ export class Client<Machine = unknown> {
 
   /**
    * Resolves with the value as a string, or null if the key does not exist. Rejects with code `malformed` if the value
-   * is not UTF-8: use {@link getBytes}.
+   * is not UTF-8: use {@link getBytes}. Both reject with code `too_large` if a Redis client has grown the value beyond
+   * the limit on a reply.
    */
   async get(key: Bytes, options: ReadOptions = {}): Promise<string | null> {
     return this.#read(() => calls.get(key), options)
@@ -202,10 +204,13 @@ export class Client<Machine = unknown> {
     })
   }
 
-  /** Like {@link keys}, but returns keys and values as bytes. A page ends after 1 MiB. */
+  /**
+   * Like {@link keys}, but returns keys and values as bytes. A page ends after 1 MiB. A collection or a string above
+   * 1 MiB has an empty value, and a `type`.
+   */
   async entries(...which: KeysArguments): Promise<EntriesPage> {
     return this.#page(which, true, ({ entries, more }) => {
-      const copies = entries.map(({ key, value }) => ({ key: key.slice(), value: value.slice() }))
+      const copies = entries.map((entry) => ({ ...entry, key: entry.key.slice(), value: entry.value.slice() }))
       return { entries: copies, next: more ? (copies.at(-1) as PageEntry).key : null }
     })
   }
@@ -356,7 +361,7 @@ export class Client<Machine = unknown> {
     const { prefix = '', after = '', limit = MAX_PAGE_KEYS, ...read } = built(() => keysOptions(which))
     const mode: RequestMode = { ...this.#mode(read), query: true }
     return this.#pipeline.execute(
-      this.#built(() => pageCommand({ prefix, after, limit }, values)),
+      this.#built(() => pageCommand({ prefix, after, limit }, values, values)),
       true,
       mode,
       (result) => parse(readPage(result)),

@@ -7,8 +7,10 @@ import { encodeExpire, GroupKind } from '../../src/consensus/execution/groups.ts
 import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { fromLatin1 } from '../../src/core/base/bytes.ts'
 import { getCommand, incrementCommand, putCommand } from '../../src/store/encoding/commands.ts'
+import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
-import { throws } from '../support/throws.ts'
+import { runOnKey } from '../support/store/sample-collections.ts'
+import { rejects, throws } from '../support/throws.ts'
 import { assertWithin, enforcesTimeLimits, timeoutFor } from '../support/time-limits.ts'
 import { HANG_MS, until } from '../support/until.ts'
 
@@ -29,6 +31,51 @@ async function rejection(call: Promise<unknown>): Promise<CommandError> {
   }
   throw new Error('it did not reject')
 }
+
+test('before the upgrade to format 14, a call with a long key fails alone', async () => {
+  const machine = new KeyValueMachine()
+  const old = await Replicas.open({ count: 1, machine: () => machine })
+  machine.versioning.useVersion({ format: 13, machine: 0 })
+  const [client, long] = [await connect(old.urls), 'k'.repeat(1025)]
+  for (const [index, db] of [client, old.replica(0)].entries()) {
+    const calls = [
+      () => db.put(long, 'v'),
+      () => db.transaction({ if: [{ key: long, absent: true }] }),
+      () => client.list(long).push('a'),
+      ...(['linearizable', 'log', 'stale', 'min'] as const).map((consistency) => () => db.get(long, { consistency })),
+    ]
+    const results = calls.map((call) => {
+      const others = () => [db.increment(`n${index}`), db.get('a'), db.get('a', { consistency: 'stale' })]
+      return Promise.all([
+        ...others(),
+        rejection(call()).then(({ code, outcome }) => `${code} ${outcome}`),
+        ...others(),
+      ])
+    })
+    const expected = calls.map((_, i) => [2 * i + 1, null, null, 'too_large refused', 2 * i + 2, null, null])
+    assert.equal(await Promise.all(results), expected)
+  }
+  await client.close()
+  await old.close()
+})
+
+test('a paged string is read and compared like any other, unless it is too large for a reply', async () => {
+  const client = await connect(replicas.urls)
+  await runOnKey(replicas.replica(0), 'setbit', 'bitmap', '79999', '1')
+  await runOnKey(replicas.replica(0), 'setbit', 'sparse', String(2 ** 32 - 1), '1')
+  const value = new Uint8Array(10_000).fill(1, 9999)
+  assert.equal(await client.getBytes('bitmap'), value)
+  const asked = { if: [{ key: 'bitmap', equals: value }], then: [{ get: 'bitmap' }] }
+  assert.equal(await client.transaction(asked), { succeeded: true, results: [{ value }] })
+  const swapped = ['sparse', 'bitmap'].map((key) => client.compareAndSet(key, value, 'short'))
+  assert.equal(await Promise.all(swapped), [false, true])
+  const [, other] = await Promise.all([rejects(client.get('sparse'), 'too_large'), client.get('bitmap')])
+  assert.is(other, 'short')
+  await rejects(client.transaction({ then: [{ delete: 'bitmap' }, { get: 'sparse' }] }), 'too_large')
+  await rejects(replicas.replica(1).get('sparse'), 'too_large')
+  assert.is(await client.delete('bitmap'), true)
+  await client.close()
+})
 
 test('every command works through every replica', async () => {
   const clients = await Promise.all([0, 1, 2].map((id) => connect(replicas.url(id))))
@@ -154,7 +201,7 @@ test('invalid calls reject as refused, with a code', async () => {
     ['bad_command', () => client.put('', 'x')],
     ['bad_command', () => client.increment('n', 1.5)],
     ['bad_command', () => client.transaction({ if: [{ key: '', absent: true }] })],
-    ['too_large', () => client.put('k'.repeat(1025), 'x')],
+    ['too_large', () => client.put('k'.repeat(8193), 'x')],
     ['too_large', () => client.put('k', new Uint8Array((1 << 20) + 1))],
     ['too_large', () => client.execute(new Uint8Array(4 << 20))],
   ]

@@ -125,7 +125,7 @@ export const keys = command(
     },
     notes: [
       'Text with control characters is printed as a JSON string, and data that is not UTF-8 as its length; --json',
-      'prints everything.',
+      'prints everything. A collection, or a string above 1 MiB, has its type in parentheses instead of a value.',
       'Exit codes: 0 success, 2 usage error, 4 no replica reachable, or request refused.',
     ].join('\n'),
     examples: [
@@ -163,7 +163,7 @@ interface Listed {
   readonly key64?: string
   readonly value?: string
   readonly value64?: string
-  /** Present only for collections. */
+  /** Present only for collections, and for strings above 1 MiB. */
   readonly type?: string
 }
 

@@ -121,7 +121,7 @@ export class Change {
   readonly expired: boolean
   /** Empty for `compacted` and `current`. */
   readonly keyBytes: Uint8Array
-  /** Empty unless the type is `put`. */
+  /** Empty unless the type is `put`. The key-value store also omits it for a collection and for a paged string. */
   readonly valueBytes: Uint8Array
 
   constructor({ type, key, value }: RawChange) {

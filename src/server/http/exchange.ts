@@ -507,7 +507,7 @@ export class HttpReply {
     const { request, response } = this
     if (closes) this.connection.closeAfterResponse()
     this.end()
-    const length = body === null ? {} : { 'Content-Length': body.length }
+    const length = body === null ? {} : { 'Content-Length': headers['Content-Length'] ?? body.length }
     response.writeHead(status, { ...headers, ...this.#headers, ...length, ...(closes && { Connection: 'close' }) })
     request.socket.setTimeout(STALLED_MS)
     if (body !== null && request.method !== 'HEAD') {

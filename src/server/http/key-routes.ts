@@ -32,16 +32,8 @@ import {
   statCommand,
   transactionCommand,
 } from '../../store/encoding/commands.ts'
-import {
-  type KeyRange,
-  MAX_PAGE_KEYS,
-  type PageEntry,
-  pageCommand,
-  readPage,
-  ScanType,
-} from '../../store/encoding/queries.ts'
+import { type KeyRange, MAX_PAGE_KEYS, type PageEntry, pageCommand, readPage } from '../../store/encoding/queries.ts'
 import { jsonCall } from '../../store/json/call.ts'
-import { TYPES } from '../../store/keyspace/collection.ts'
 import type { Principal } from '../auth/accounts.ts'
 import { ContentType, type HttpReply } from './exchange.ts'
 import { changeJson, jsonBytes, parseJson, parseTransaction, transactionJson } from './json.ts'
@@ -54,6 +46,7 @@ import {
   headersOf,
   keyPart,
   limitOf,
+  MAX_HTTP_KEY_BYTES,
   malformed,
   matchesEtag,
   ttlOf,
@@ -125,14 +118,16 @@ const MAX_STEP_BYTES = 64
 
 export function getValue(key: Uint8Array, call: HttpCall): void {
   const { reply, head } = call
-  read(statCommand(key, { value: true }), consistencyOf(head.query), call, (result) => {
+  // HEAD does not read the value, so it also gives the ETag of a string that is too large for a response.
+  read(statCommand(key, { value: head.method === 'get' }), consistencyOf(head.query), call, (result) => {
     const found = readResult(result)
     if (found.outcome !== ResultOutcome.done) return refuseOutcome(reply, found.outcome)
     const stat = readStat(found) as KeyStat
+    if (stat.isCollection) return refuseOutcome(reply, ResultOutcome.wrongType)
     const headers = headersOf(stat)
     for (const [name, value] of Object.entries(headers)) reply.setHeader(name, value)
     if (matchesEtag(head.header('if-none-match'), headers.ETag)) reply.noContent(304)
-    else reply.send(ContentType.bytes, stat.value)
+    else reply.send(ContentType.bytes, stat.value, { 'Content-Length': String(stat.length) })
   })
 }
 
@@ -247,13 +242,16 @@ interface RangeRequest extends KeyRange {
 
 /** Throws an `EpaxosError` with code `malformed` or `too_large` for an invalid, unknown or duplicate parameter. */
 function rangeOf(query: string): RangeRequest {
-  const fields = fieldsOf(query, ['prefix', 'after', 'limit', 'values', 'consistency'])
-  const { prefix, after, limit = String(MAX_PAGE_KEYS), values = 'false', consistency } = fields
+  const fields = fieldsOf(query, ['prefix', 'after', 'after64', 'limit', 'values', 'consistency'])
+  const { prefix, after, after64, limit = String(MAX_PAGE_KEYS), values = 'false', consistency } = fields
   if (values !== 'true' && values !== 'false') throw malformed('invalid values parameter: must be true or false')
   if (consistency === 'log') throw malformed('consistency=log is not supported for listing keys')
+  if (after64 !== undefined && (after !== undefined || !/^[\w-]*$/.test(after64)))
+    throw malformed('invalid after64 parameter: must be base64url without padding, and excludes after')
   return {
     ...(prefix !== undefined && { prefix: keyPart('prefix', prefix) }),
     ...(after !== undefined && { after: keyPart('after', after) }),
+    ...(after64 !== undefined && { after: Buffer.from(after64, 'base64url') }),
     limit: limitOf(limit, MAX_PAGE_KEYS),
     values: values === 'true',
     consistency: consistencyOf(consistency === undefined ? '' : `consistency=${consistency}`),
@@ -264,14 +262,17 @@ function rangeOf(query: string): RangeRequest {
 function pageJson(range: RangeRequest, { entries, more }: { entries: readonly PageEntry[]; more: boolean }): object {
   const keys = entries.map(({ key, value, type }) => ({
     ...jsonBytes('key', key),
-    ...(type !== undefined && { type: TYPES[type - ScanType.collection] }),
+    ...(type !== undefined && { type }),
     ...(range.values && jsonBytes('value', value)),
   }))
   return { keys, next: more ? nextQuery(range, (entries.at(-1) as PageEntry).key) : null }
 }
 
 function nextQuery({ prefix, limit, values, consistency }: RangeRequest, after: Uint8Array): string {
-  const fields = [`after=${encodeBytes(after)}`, `limit=${limit}`]
+  // Percent-encoding could make a long key three times as long, which exceeds the limit on headers.
+  const isLong = after.length > MAX_HTTP_KEY_BYTES
+  const start = isLong ? `after64=${Buffer.from(after).toString('base64url')}` : `after=${encodeBytes(after)}`
+  const fields = [start, `limit=${limit}`]
   if (prefix !== undefined) fields.unshift(`prefix=${encodeBytes(prefix as Uint8Array)}`)
   if (values) fields.push('values=true')
   if (consistency !== 'linearizable') fields.push(`consistency=${consistency}`)

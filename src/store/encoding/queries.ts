@@ -32,6 +32,10 @@ export const WITH_VALUES = 1
  */
 export const WITH_TYPES = 2
 
+/** The types of collections, as `TYPE` names them. Only a paged string is stored as one (paged-string.ts). */
+export const TYPES = ['hash', 'set', 'zset', 'list', 'stream', 'string'] as const
+export type TypeName = (typeof TYPES)[number]
+
 /** The type filter of a scan. The collection types are numbered consecutively from `collection`. */
 export const ScanType = { any: 0, string: 1, collection: 2, none: 0xff } as const
 
@@ -50,8 +54,8 @@ export interface PageEntry {
   readonly key: Uint8Array
   /** The value; empty if values were not requested, for a collection, and for a string above 1 MiB. */
   readonly value: Uint8Array
-  /** The {@link ScanType} of a collection or of a string above 1 MiB, if types were requested. */
-  readonly type?: number
+  /** Present if the value is omitted: the type of a collection, or `string` for a string above 1 MiB. */
+  readonly type?: TypeName
 }
 
 /**
@@ -88,11 +92,11 @@ export function readPage(result: Uint8Array): { readonly entries: PageEntry[]; r
     const keyStart = at + 8
     const valueStart = keyStart + readU32(bytes, at)
     const sizeAndType = readU32(bytes, keyStart - 4)
-    const type = sizeAndType >>> 24
+    const type = TYPES[(sizeAndType >>> 24) - ScanType.collection]
     at = valueStart + (sizeAndType & 0xff_ffff)
     if (keyStart > bytes.length || at > bytes.length) throw malformed()
     const entry = { key: bytes.subarray(keyStart, valueStart), value: bytes.subarray(valueStart, at) }
-    entries.push(type < ScanType.collection ? entry : { ...entry, type })
+    entries.push(type === undefined ? entry : { ...entry, type })
   }
   return { entries, more: bytes[0] === 1 }
 }
@@ -102,7 +106,8 @@ export function readPage(result: Uint8Array): { readonly entries: PageEntry[]; r
  * exists during the whole scan is returned exactly once.
  *
  * @param cursor the cursor that the previous step returned; 0 to start
- * @param count the desired number of keys, at most 1,000: a step may return a few more, fewer, or none
+ * @param count the desired number of keys, at most 1,000: a step may return a few more, fewer, or none. A long
+ *   key counts as its `keyWeight`
  * @param type a {@link ScanType}
  */
 export function scanCommand(

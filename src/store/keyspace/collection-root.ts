@@ -14,11 +14,10 @@
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../core/base/bytes.ts'
 import { hashed, hashKey } from '../../core/engine/footprint.ts'
 import { type Span, scratch } from '../base/spans.ts'
+import { TYPES, type TypeName } from '../encoding/queries.ts'
 import { BTree } from '../tree/btree.ts'
 
-/** The types of collections, as `TYPE` names them. Only a paged string is stored as one (paged-string.ts). */
-export const TYPES = ['hash', 'set', 'zset', 'list', 'stream', 'string'] as const
-export type TypeName = (typeof TYPES)[number]
+export { TYPES, type TypeName }
 
 const HASH = TYPES.indexOf('hash')
 const SET = TYPES.indexOf('set')

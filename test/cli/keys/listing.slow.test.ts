@@ -5,6 +5,7 @@ import * as assert from 'uvu/assert'
 import { type Client, connect } from '../../../src/client/index.ts'
 import { Cli, type CliResult, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { runOnKey } from '../../support/store/sample-collections.ts'
 import { some } from '../../support/volumes.ts'
 
 const test = suite('epaxos keys, watch, and values of put')
@@ -30,6 +31,14 @@ function shell(line: string): Promise<CliResult> {
   const script = `epaxos() { '${process.execPath}' '${PROGRAM}' "$@"; }; ${line}`
   return new Cli(['-c', script], { env: env() }, ['bash']).exited()
 }
+
+test('a string that is too large is listed with its type, and get says why it cannot print it', async () => {
+  await runOnKey(replicas.replica(0), 'setbit', 'huge', String(2 ** 32 - 1), '1')
+  const [listed, got] = await Promise.all([epaxos('keys', 'huge', '--values'), epaxos('get', 'huge')])
+  assert.equal([listed.stdout, got.stdout], ['huge\t(string)\n', ''])
+  assert.match(got.stderr, /reply exceeds \d+ bytes.*too_large/)
+  await store.delete('huge')
+})
 
 test('a value comes from an argument, a file or standard input, and goes out as the same bytes', () =>
   withFolder(async (folder) => {

@@ -8,6 +8,7 @@ import { createSamples, runOnKey } from '../../support/store/sample-collections.
 import { ask, codeOf } from './ask.ts'
 
 const test = suite('GET /browse/KEY')
+const COLLECTIONS = TYPES.filter((type) => type !== 'string')
 let replicas: Replicas
 let items: string[]
 
@@ -35,7 +36,7 @@ async function pagesOf(key: string, limit: number): Promise<KeyPage[]> {
 }
 
 test('the pages of each type contain every element once, and no page is empty', async () => {
-  for (const type of TYPES) {
+  for (const type of COLLECTIONS) {
     for (const limit of [4, 5, 12]) {
       const pages = await pagesOf(type, limit)
       assert.is(pages.length, Math.ceil(12 / limit), type)
@@ -102,7 +103,7 @@ test('a missing key and an invalid query are refused', async () => {
 
 test('stale pages are served without a quorum', async () => {
   await Promise.all([replicas.stop(1), replicas.stop(2)])
-  for (const type of TYPES) assert.is((await browse(`${type}?consistency=stale`)).elements.length, 12)
+  for (const type of COLLECTIONS) assert.is((await browse(`${type}?consistency=stale`)).elements.length, 12)
 })
 
 test.run()

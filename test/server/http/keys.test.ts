@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { MAX_PAGE_KEYS } from '../../../src/store/encoding/queries.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { runOnKey } from '../../support/store/sample-collections.ts'
 import { rejects } from '../../support/throws.ts'
 import { reduced } from '../../support/volumes.ts'
 import { ask, codeOf } from './ask.ts'
@@ -87,7 +88,14 @@ test('any other query is refused', async () => {
     '?values=yes',
     '?prefix=%',
   ]
-  for (const query of [...wrong, '?consistency=log', '?consistency=min', '?x=1']) {
+  for (const query of [
+    ...wrong,
+    '?consistency=log',
+    '?consistency=min',
+    '?x=1',
+    '?after64=%2B',
+    '?after=a&after64=YQ',
+  ]) {
     const response = await ask(url(), 'GET', `/keys${query}`)
     if (query === '?') assert.is(response.status, 200)
     else assert.equal([response.status, codeOf(response)], [400, 'malformed'], query)
@@ -110,8 +118,40 @@ test('Redis collections have a type, and an empty value', async () => {
   assert.equal((await page('?prefix=kinds/')).keys, [list, scores, { key: 'kinds/text' }])
   const withValues = [list, scores, { key: 'kinds/text' }].map((entry) => ({ ...entry, value: '' }))
   assert.equal((await page('?prefix=kinds/&values=true')).keys, withValues)
-  const entries = (await db.entries('kinds/')).entries.map((entry) => Object.keys(entry))
-  assert.equal(entries, Array(3).fill(['key', 'value']))
+  const types = (await db.entries('kinds/')).entries.map(({ type }) => type)
+  assert.equal(types, ['list', 'zset', undefined])
+  await db.close()
+})
+
+test('a paged string is listed with its value up to 1 MiB, and above that with its type', async () => {
+  const db = await connect(replicas.urls)
+  await runOnKey(replicas.replica(0), 'setbit', 'paged/a', String(2 ** 23), '1')
+  await runOnKey(replicas.replica(0), 'setbit', 'paged/b', String(2 ** 23 - 1), '1')
+  const value = `${'\0'.repeat(2 ** 20 - 1)}\x01`
+  const { keys } = await page('?prefix=paged/&values=true')
+  assert.equal(keys[0], { key: 'paged/a', type: 'string', value: '' })
+  assert.ok(keys[1]?.value === value && keys[1].type === undefined)
+  const entries = (await db.entries('paged/')).entries.map(({ type, value }) => `${type} ${value.length}`)
+  assert.equal(entries, ['string 0', `undefined ${2 ** 20}`])
+  await db.close()
+})
+
+test('pages continue after keys that are too long for a URL', async () => {
+  const db = await connect(replicas.urls)
+  const prefix = 'é'.repeat(256)
+  const keys = [512, 513, 1025, 8191, 8192].map((length) => Buffer.alloc(length, 0xfb).fill(prefix, 0, 512))
+  await Promise.all(keys.map((key) => db.put(key, '')))
+  const lengths: number[] = []
+  let query: string | null = `?prefix=${encodeURIComponent(prefix)}&limit=1`
+  await db.put(`${prefix}\u{10ffff}`, '')
+  await db.put(Buffer.alloc(513, 0xfc).fill(prefix, 0, 512), '')
+  while (query !== null) {
+    const { keys: some, next }: Page = await page(query)
+    for (const { key, key64 = '' } of some) lengths.push((key ? Buffer.from(key) : Buffer.from(key64, 'base64')).length)
+    query = next
+  }
+  assert.equal(lengths, [512, 516, 513, 1025, 8191, 8192, 513])
+  assert.is((await ask(url(), 'GET', `/keys?after64=${'A'.repeat(10_924)}`)).status, 413)
   await db.close()
 })
 

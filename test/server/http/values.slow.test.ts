@@ -2,6 +2,7 @@ import * as assert from 'uvu/assert'
 import { PrintingMachine } from '../../../src/store/printing.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
+import { runOnKey } from '../../support/store/sample-collections.ts'
 import { HANG_MS, until } from '../../support/until.ts'
 import { ask, atOnce, codeOf, statusOf } from './ask.ts'
 
@@ -24,6 +25,31 @@ test('a value put at one replica is read at every replica, as the same bytes', a
     assert.is(got.status, 200)
     assert.is(got.headers['content-type'], 'application/octet-stream')
     assert.equal(new Uint8Array(got.body), value)
+  }
+})
+
+test('a paged string is a value, and one that is too large for a response still has its headers', async () => {
+  await runOnKey(replicas.replica(0), 'setbit', 'bitmap', String(2 ** 24 - 1), '1')
+  await runOnKey(replicas.replica(0), 'setbit', 'sparse', String(2 ** 32 - 1), '1')
+  await runOnKey(replicas.replica(0), 'rpush', 'no-string', 'a')
+  const { body, headers } = await ask(url(1), 'GET', '/kv/bitmap')
+  assert.ok(body.equals(Buffer.alloc(2 ** 21).fill(1, 2 ** 21 - 1)))
+  assert.is((await ask(url(2), 'GET', '/kv/bitmap', '', { 'If-None-Match': headers.etag as string })).status, 304)
+  const refused = await ask(url(1), 'GET', '/kv/sparse')
+  assert.equal([refused.status, codeOf(refused)], [413, 'too_large'])
+  assert.is((await ask(url(), 'HEAD', '/kv/no-string')).status, 409)
+  for (const [key, length] of [
+    ['bitmap', 2 ** 21],
+    ['sparse', 2 ** 29],
+  ] as const) {
+    const head = await ask(url(1), 'HEAD', `/kv/${key}`)
+    assert.equal([head.status, head.headers['content-length']], [200, String(length)])
+    const page = JSON.parse((await ask(url(2), 'GET', `/browse/${key}`)).text)
+    assert.equal([page.type, page.length, page.elements], ['string', length, []])
+    const put = async (etag: unknown) => (await ask(url(2), 'PUT', `/kv/${key}`, 'v', { 'If-Match': `${etag}` })).status
+    await runOnKey(replicas.replica(0), 'setbit', key, '0', '1')
+    assert.is(await put(head.headers.etag), 412)
+    assert.is(await put((await ask(url(1), 'HEAD', `/kv/${key}`)).headers.etag), 204)
   }
 })
 

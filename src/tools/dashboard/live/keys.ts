@@ -27,7 +27,7 @@ interface Entry {
   readonly key64?: string
   readonly value?: string
   readonly value64?: string
-  /** Present only for Redis collections. */
+  /** Present only for collections, and for strings above 1 MiB. */
   readonly type?: KeyPage['type']
 }
 
@@ -121,7 +121,7 @@ function show(entries: readonly Entry[], nextQuery: string): void {
     // A reinserted element loses the focus.
     if (list.contains(focused)) focused.focus()
   }
-  next = /after=[^&]*/.exec(nextQuery)?.[0] ?? ''
+  next = /after(64)?=[^&]*/.exec(nextQuery)?.[0] ?? ''
   the('more').hidden = next === ''
   the('first').hidden = after === ''
   showMessage(items.length === 0 ? emptyText() : '')
