@@ -94,7 +94,8 @@ browserTest('large and binary values are shown read-only', async () => {
     '..': 'folder',
   }
   for (const [key, value] of Object.entries(values)) await replica.put(key, value)
-  for (let i = 0; i < 60; i++) await replica.put(`many/${i + 100}`, `${i}`)
+  // The first page ends with a key that is too long for `after`.
+  for (let i = 0; i < 60; i++) await replica.put(`many/${i + 100}`.padEnd(i === 45 ? 8192 : 0, '.'), `${i}`)
   await withDashboard(replicas, async (page) => {
     await untilShown(page.locator('#main'), 'binary')
     await page.locator('#more').click()
