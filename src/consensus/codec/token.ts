@@ -80,8 +80,8 @@ export interface WatchPosition {
 /**
  * The text form of a watch token: cluster and epoch as in other tokens; the executed prefixes; ranges of executed slots
  * after a gap, as `row:first+count`; log and position; `k` and the key in hexadecimal. For example
- * `3f9a1c02-0-12.7.3-1:9+2-5be01a44-120-`. A key above 1 KiB follows {@link LONG_KEY_MARK} in base64url instead, so that
- * one of 8 KiB fits into the headers of an HTTP request.
+ * `3f9a1c02-0-12.7.3-1:9+2-5be01a44-120-`. A key above 1 KiB follows {@link LONG_KEY_MARK} in base64url instead, so
+ * that one of 8 KiB fits into the headers of an HTTP request.
  */
 const SLOT = '\\d{1,15}'
 const RUN = `\\d{1,2}:${SLOT}\\+${SLOT}`
