@@ -148,13 +148,15 @@ export const MAX_KEY_BYTES: number = LATEST_FORMAT.maxKeyBytes
 export const MAX_VALUE_BYTES = 1 << 20
 /** The limit counts the conditions and the operations of both branches. */
 export const MAX_TRANSACTION_ITEMS = 1024
+/** The limit follows from the u16 counts in the header. */
+const MAX_SEQUENCE_ITEMS = 0xffff
+
+const KEY_WEIGHT_BYTES = 1024
 
 /** In a limit on the number of keys, a key counts once per KiB of its length, so that the limit also bounds bytes. */
 export function keyWeight(length: number): number {
-  return Math.ceil(length / 1024)
+  return Math.ceil(length / KEY_WEIGHT_BYTES)
 }
-/** The limit follows from the u16 counts in the header. */
-const MAX_SEQUENCE_ITEMS = 0xffff
 
 /** A string is encoded as UTF-8. */
 export type Bytes = string | Uint8Array
