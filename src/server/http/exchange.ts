@@ -82,6 +82,7 @@ export class HttpConnection {
   #readMs = 0
   /** True until the client has sent an authorized request. */
   isUnauthenticated = true
+  #requests = 0
 
   constructor(socket: Socket, budget: MemoryBudget, serve: (reply: HttpReply) => void) {
     this.#socket = socket
@@ -94,6 +95,7 @@ export class HttpConnection {
       pinnedBytes: () => (this.#awaitsClient ? this.account.bytes : 0),
       disconnect: () => this.#cutOff(),
     })
+    this.account.share.hasDeadline = true
     socket.once('close', () => {
       this.closeAfterResponse()
       this.account.close()
@@ -208,6 +210,13 @@ export class HttpConnection {
       this.account.share.cancel()
       this.#next()
     })
+    // A connection that waited unauthenticated would be evicted, so its first request takes its turn after the login.
+    if (this.#requests++ === 0) this.#serve(reply)
+    else this.inTurn(reply)
+  }
+
+  /** Serves the running request when the connection has a turn, or refuses it if that takes too long. */
+  inTurn(reply: HttpReply): void {
     // A turn serves one request. The next one is enough to show that the connection is not light.
     const requests = Math.min(1 + this.#waiting.length, 2)
     if (requests === 1 && MONITORING.test(reply.request.url ?? '')) return this.#serve(reply)

@@ -120,7 +120,14 @@ export class Routes {
   #enter(target: RouteTarget, reply: HttpReply, head: Head, principal: Principal, isOpen: boolean): void {
     const replica = this.#replica
     const { method, header, hasOptions } = head
-    if (reply.connection.isUnauthenticated && (!isOpen || this.#port.accounts.isOpen)) this.#port.admitted(reply)
+    if (reply.connection.isUnauthenticated && (!isOpen || this.#port.accounts.isOpen)) {
+      this.#port.admitted(reply)
+      // A crowd of expensive requests says nothing about a client that comes for another route.
+      reply.connection.account.share.kind = `${method} ${target.name}`
+      // The request is handled again in its turn.
+      if (reply.open) reply.connection.inTurn(reply)
+      return
+    }
     const { methods, role, isOfStore } = RULES[target.name]
     const needed = target.name === 'members' && method === 'post' ? Role.admin : role
     if (needed !== null && !isOpen) principal.requireRole(needed)

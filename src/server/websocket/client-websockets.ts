@@ -92,6 +92,11 @@ export interface Authenticator {
   onInvalidated(principal: Principal, listener: () => void): () => void
 }
 
+interface Deferred {
+  readonly bytes: Uint8Array
+  readonly sinceMs: number
+}
+
 /** One client's WebSocket. `socket` is null once it has closed, because using a closed socket throws. */
 class ClientConnection {
   readonly nonce = randomBytes(NONCE_BYTES)
@@ -115,7 +120,7 @@ class ClientConnection {
   /** The memory of an incomplete message, and the room that is reserved for its next chunks. */
   inputBytes = 0
   /** The messages that wait for a turn, and their memory. They pause the socket. */
-  deferred: { readonly bytes: Uint8Array; readonly sinceMs: number }[] = []
+  deferred: Deferred[] = []
   deferredBytes = 0
   /** The bytes in the socket's own buffer, when they were last counted. */
   bufferedBytes = 0
@@ -273,20 +278,24 @@ export class ClientWebSockets {
     const { share } = connection.account
     // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
     if (share.isNewcomer && connection.requestedBytes + length <= NEWCOMER_BYTES) return true
+    // A refusal is cheap only for a small message.
+    share.hasDeadline = length <= this.#replica.budget.smallBytes
     return share.ask(length, () => this.#handleDeferred(connection)) > 0
   }
 
   /** Handles the deferred message whose turn it is, and the later ones until one must wait. */
   #handleDeferred(connection: ClientConnection): void {
     const { smallBytes } = this.#replica.budget
+    const isLate = ({ bytes, sinceMs }: Deferred) =>
+      bytes.length <= smallBytes && this.#runtime.now() - sinceMs > MAX_DEFERRED_MS
     for (let message = connection.deferred.shift(); message !== undefined; ) {
-      const { bytes, sinceMs } = message
+      const { bytes } = message
       connection.deferredBytes -= bytes.length + BUFFER_OVERHEAD_BYTES
       connection.count()
-      // A refusal is cheap only for a small message.
-      this.#handle(connection, bytes, bytes.length <= smallBytes && this.#runtime.now() - sinceMs > MAX_DEFERRED_MS)
+      this.#handle(connection, bytes, isLate(message))
       const [next] = connection.deferred
-      message = next !== undefined && this.#hasTurn(connection, next.bytes) ? connection.deferred.shift() : undefined
+      const isDue = next !== undefined && (isLate(next) || this.#hasTurn(connection, next.bytes))
+      message = isDue ? connection.deferred.shift() : undefined
     }
     connection.resume()
   }

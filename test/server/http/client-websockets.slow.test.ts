@@ -1,4 +1,5 @@
 import { connect, type Socket } from 'node:net'
+import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import {
   type Challenge,
@@ -23,6 +24,7 @@ import { Replicas } from '../../support/clusters/replicas.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { assertWithin } from '../../support/time-limits.ts'
+import { withholdTurns } from '../../support/turns.ts'
 import { until } from '../../support/until.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { ask } from './ask.ts'
@@ -227,6 +229,26 @@ test('an admitted client is never evicted by unauthenticated connections', async
   await until(() => client.responses.length === 1, 'a response')
   for (const socket of sockets) socket.destroy()
   await client.leave()
+})
+
+test('a crowd that waits for its first turns is not evicted, and delays no newcomer on another route', async () => {
+  const { budget } = requestsOf(replicas.replica(0))
+  const restore = withholdTurns(budget)
+  const { newcomerWork, waiting } = budget.scheduler
+  newcomerWork.set('get keys', 1 << 20)
+  const port = Number(new URL(replicas.url(0)).port)
+  const sockets = await Promise.all(Array.from({ length: MAX_UNAUTHENTICATED + 20 }, () => silent(port)))
+  try {
+    for (const socket of sockets) socket.write('GET /keys HTTP/1.1\r\nHost: localhost\r\n\r\n')
+    await until(() => waiting.size > MAX_UNAUTHENTICATED, 'the crowd waits')
+    await pause(300)
+    for (let n = 0; n < 5; n++) assert.is((await ask(replicas.url(0), 'GET', '/kv/none')).status, 404)
+    assert.is(sockets.filter(({ closed }) => closed).length, 0)
+  } finally {
+    restore()
+    newcomerWork.clear()
+    for (const socket of sockets) socket.destroy()
+  }
 })
 
 test('with a secret, a connection that requests only open paths stays unauthenticated', async () => {

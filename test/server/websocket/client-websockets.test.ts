@@ -94,7 +94,7 @@ test('a crowd takes turns, each connection in order, and a light client passes i
 test('the first small request of a client needs no turn, however expensive other newcomers were', () =>
   withPort((port, { budget }) => {
     withholdTurns(budget)
-    budget.scheduler.newcomerWork = 30e6
+    budget.scheduler.newcomerWork.set('', 30e6)
     port.connect('s')(1, 1)
     assert.equal(port.submitted, ['s1'])
   }))
@@ -102,7 +102,7 @@ test('the first small request of a client needs no turn, however expensive other
 test('a client whose requests are all refused at once stays a newcomer, but needs turns after the first few', () =>
   withPort((port, { budget }) => {
     withholdTurns(budget)
-    budget.scheduler.newcomerWork = 30e6
+    budget.scheduler.newcomerWork.set('', 30e6)
     budget.scheduler.heavyWork = 30e6
     const send = port.connect('s')
     for (let count = 0; count < 10; count++) {

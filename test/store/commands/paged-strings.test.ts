@@ -13,9 +13,8 @@ import {
   statCommand,
 } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
-import { pageCommand, readPage, ScanType } from '../../../src/store/encoding/queries.ts'
+import { pageCommand, readPage } from '../../../src/store/encoding/queries.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
-import { TYPES } from '../../../src/store/keyspace/collection.ts'
 import { LocalClient } from '../../server/redis/local-client.ts'
 import { throws } from '../../support/throws.ts'
 
@@ -165,10 +164,7 @@ test('a listing has its value up to 1 MiB, and only its type above that', () => 
     for (const _ of queries.prepare(query, 0, query.length) ?? []);
     result.begin()
     queries.evaluate(query, 0, query.length, result)
-    return readPage(result.copy()).entries.map(({ value, type = 0 }) => [
-      value.length,
-      TYPES[type - ScanType.collection],
-    ])
+    return readPage(result.copy()).entries.map(({ value, type }) => [value.length, type])
   }
   assert.equal(list(), [[MIB, undefined]])
   client.say('append k x')

@@ -356,8 +356,9 @@ export class MemoryBudget {
   get #isHeldByWaiters(): boolean {
     let otherBytes = this.#usedBytes - this.#idleBytes
     for (const account of this.#accounts) {
-      const isWaiting = account !== this.#own && (account.isWaiting || account.replies.size > 0)
-      if (isWaiting) otherBytes -= account.bytes - pinnedBytesOf(account)
+      // A turn may depend on a grant too, because heavy work in flight keeps the others waiting.
+      const isWaiting = account.isWaiting || account.replies.size > 0 || account.share.onTurn !== null
+      if (isWaiting && account !== this.#own) otherBytes -= account.bytes - pinnedBytesOf(account)
     }
     return otherBytes <= 2 * this.#partBytes
   }

@@ -45,6 +45,9 @@ const WINDOW_MS = 100
 /** While time is scarce, there is one slice in this time. */
 const SCARCE_MS = 1000
 
+/** A task from {@link Scheduler.addFirst} has its effect within this many iterations of the event loop. */
+const EFFECT_ITERATIONS = 4
+
 /** What flow control needs of the replica's `Clock`. */
 export type LoopClock = Omit<Clock, 'wall' | 'every'>
 
@@ -60,10 +63,14 @@ export class Share {
   extraWork = 0
   /** Whether recent newcomers predict the commands of the connection, because none of its own is known yet. */
   isNewcomer = true
+  /** Only newcomers of the same kind predict each other. A port may use a small set of kinds. */
+  kind = ''
   /** Whether the connection was not light when it last asked for a turn. */
   isHeavy = false
   /** Called with the work of the turn that the connection waits for; null if it does not wait. */
   onTurn: ((work: number) => void) | null = null
+  /** Whether the port refuses the waiting input after {@link MAX_DEFERRED_MS}. It then gets a turn that costs nothing. */
+  hasDeadline = false
   /** For the scheduler: the predicted work of the waiting input, and since when it waits, in ms. */
   inputWork = 0
   sinceMs = 0
@@ -93,7 +100,7 @@ export class Share {
     if (this.isUnused) {
       this.extraWork = Math.floor(this.extraWork / DECAY)
       this.isUnused = this.isNewcomer = false
-    } else if (this.isNewcomer) this.extraWork = this.#scheduler.newcomerWork
+    } else if (this.isNewcomer) this.extraWork = this.#scheduler.newcomerWork.get(this.kind) ?? 0
     const commands =
       count ?? Math.max(Math.min(this.#lastCommands, bytes / MIN_COMMAND_BYTES), bytes / MAX_COMMAND_BYTES, 1)
     this.inputWork = bytes + commands * (COMMAND_WORK + this.extraWork)
@@ -127,7 +134,9 @@ export class Share {
       if (resultBytes > 0) {
         // The size of a command predicts its own work, and not that of smaller commands after it.
         const usual = Math.ceil(Math.max(extraWork - bytes, 0) / (this.meteredCommands || commands || 1))
-        if (this.isNewcomer) scheduler.newcomerWork = Math.floor((3 * scheduler.newcomerWork + usual) / 4)
+        const { newcomerWork } = scheduler
+        if (this.isNewcomer)
+          newcomerWork.set(this.kind, Math.floor((3 * (newcomerWork.get(this.kind) ?? 0) + usual) / 4))
         this.extraWork = this.isNewcomer ? usual : Math.max(usual, Math.floor(this.extraWork / DECAY))
         this.isNewcomer = false
       }
@@ -154,8 +163,8 @@ export class Scheduler {
   heavyWork = 0
   /** The predicted work that light connections have submitted since the last turn. */
   lightWork = 0
-  /** The {@link Share.extraWork} of the first commands of recent connections. */
-  newcomerWork = 0
+  /** The {@link Share.extraWork} of the first commands of recent connections, by {@link Share.kind}. */
+  readonly newcomerWork: Map<string, number> = new Map()
   readonly #clock: LoopClock
   /** The tasks for the start of the next slice. */
   readonly #first = new Set<() => void>()
@@ -166,6 +175,7 @@ export class Scheduler {
   #isOverdueNext = false
   #isScheduled = false
   #isPolling = false
+  #isResting = false
   #accepted: number | undefined
   /** The time that is owed to the connections that wait to be accepted, and when it was last counted, in ms. */
   #acceptMs = 0
@@ -229,7 +239,18 @@ export class Scheduler {
   /** Runs a task at the start of the next slice, because it stands for a whole queue of clients. */
   addFirst(task: () => void): void {
     this.#first.add(task)
-    this.#schedule()
+    if (!this.#isResting) this.#schedule()
+  }
+
+  /** A write needs a dozen iterations. So after such a task has made one long, the next waits for twice that time. */
+  #rest(iterations: number, startMs = this.#clock.now()): void {
+    this.#isResting = iterations > 0
+    if (!this.#isResting) return this.#schedule()
+    this.#clock.soon(() => {
+      const tookMs = this.#clock.now() - startMs
+      if (tookMs < 5 * SLICE_MS) this.#rest(iterations - 1)
+      else this.#clock.after(Math.min(2 * tookMs, SCARCE_MS), () => this.#rest(0))
+    })
   }
 
   /**
@@ -291,10 +312,14 @@ export class Scheduler {
     if (this.#yieldsToAccepts(nowMs)) return clock.soon(this.#runSlice)
     this.#sliceMs = nowMs
     this.#spentWork = 0
-    this.#wasHeavy = this.#first.size > 0
-    for (const task of [...this.#first]) if (this.#first.delete(task)) task()
+    if (this.#first.size > 0 && !this.#isResting) {
+      this.#wasHeavy = true
+      this.#rest(EFFECT_ITERATIONS)
+      for (const task of [...this.#first]) if (this.#first.delete(task)) task()
+    }
+    this.#refuseLate(nowMs)
     const isBlocked = !this.#runTurns(nowMs)
-    this.#isScheduled = this.#first.size > 0 || (this.waiting.size > 0 && !isBlocked) || this.#spentWork >= SLICE_WORK
+    this.#isScheduled = (this.waiting.size > 0 && !isBlocked) || this.#spentWork >= SLICE_WORK
     if (this.#isScheduled) clock.soon(this.#runSlice)
     else if (isBlocked && !this.#isPolling) {
       this.#isPolling = true
@@ -317,6 +342,17 @@ export class Scheduler {
     this.#countedMs = nowMs
     this.#wasHeavy = false
     return this.#acceptMs > 0 && nowMs < this.#sliceMs + MAX_WAIT_MS
+  }
+
+  /** Refusals would otherwise take the turns of the requests that they replace, and a crowd would never leave. */
+  #refuseLate(startMs: number): void {
+    for (const share of this.waiting) {
+      if (startMs <= share.sinceMs + MAX_DEFERRED_MS || this.#clock.now() >= startMs + SLICE_MS) return
+      if (!share.hasDeadline) continue
+      const { onTurn } = share
+      share.cancel()
+      onTurn?.(0)
+    }
   }
 
   /** Runs the turns of a slice. Returns false if the next one must wait for work in flight. */

@@ -138,6 +138,30 @@ test('without room, each connection runs a command each second, whatever its deb
   assert.equal(counts, [5, 5, 5])
 })
 
+test('requests with a deadline are refused at it, however many wait and however heavy they are', async () => {
+  const { time, budget } = setUp()
+  withholdTurns(budget)
+  budget.scheduler.newcomerWork.set('', 9e6)
+  for (let count = 0; count < 1000; count++) {
+    const { share } = budget.open()
+    share.hasDeadline = count >= 10
+    share.ask(100, () => {})
+  }
+  await time.run(2100)
+  assert.is(budget.scheduler.waiting.size, 8)
+})
+
+test('the memory of connections that wait for a turn does not hold up the large reply that they wait for', async () => {
+  const { time, budget } = setUp()
+  withholdTurns(budget)
+  const waiter = budget.open()
+  waiter.take(budget.limitBytes)
+  waiter.share.ask(LONG_BYTES, () => {})
+  const room = budget.reserveReply(() => {})
+  await time.run(100)
+  assert.not(room.isWaiting)
+})
+
 test('a connection becomes light again after two cheap requests, also if its port serves them by itself', () => {
   for (const isSubmitted of [true, false]) {
     const { share } = setUp().budget.open()
@@ -191,6 +215,26 @@ for (const [name, taskMs, connections, expected] of [
     assert.equal(iterations, expected)
   })
 }
+
+test('after a large reply that took over 50 ms, the next one waits for twice that time', async () => {
+  const { time, scheduler } = setUp()
+  const startsMs: number[] = []
+  let extraMs = 0
+  const slow = new Scheduler({
+    now: () => time.now + extraMs,
+    soon: (run) => time.after(0, run),
+    after: time.after.bind(time),
+  })
+  const reply = (owner: Scheduler, tookMs: number) => () => {
+    extraMs += tookMs
+    if (startsMs.push(time.now) % 3 > 0) owner.addFirst(reply(owner, tookMs))
+  }
+  scheduler.addFirst(reply(scheduler, 0))
+  await time.run(1000)
+  slow.addFirst(reply(slow, 80))
+  await time.run(2000)
+  assert.equal(startsMs, [0, 0, 0, 1000, 1160, 1320])
+})
 
 test('after a request with a large reply, waiting connections are accepted for twice the time that the port takes', () => {
   let [nowMs, turnMs] = [0, 0]
