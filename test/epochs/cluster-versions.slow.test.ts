@@ -1,7 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { World } from '../simulator/cluster/world.ts'
-import { EARLIER, LATER } from '../simulator/operations/upgrades.ts'
 import { bootstrapped, emptied, load, type Replica, reached, settled, startLearner } from './steps.ts'
 
 /** Upgrades of the cluster version (protocol.md §11). */
@@ -12,7 +11,7 @@ const UPGRADE = { kind: 'upgrade' } as const
 const versionOf = ({ runner }: Replica) => runner?.members?.clusterVersion
 
 /** Restarts a replica with this binary, and waits until it participates. */
-async function restart(world: World, replica: Replica, binary = LATER): Promise<void> {
+async function restart(world: World, replica: Replica, binary = world.binaries.later): Promise<void> {
   replica.crash()
   replica.binary = binary
   replica.start()
@@ -25,13 +24,13 @@ test('members get the new binary one by one, may roll back, and upgrade together
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one]) await restart(world, replica)
   assert.is(await settled(world, zero.change(UPGRADE)), 'bad_change', 'one runs the earlier program')
-  await restart(world, one, EARLIER)
+  await restart(world, one, world.binaries.earlier)
   for (const replica of [one, two]) await restart(world, replica)
-  for (const replica of world.replicas) assert.equal(versionOf(replica), EARLIER)
+  for (const replica of world.replicas) assert.equal(versionOf(replica), world.binaries.earlier)
   assert.is(await settled(world, two.change(UPGRADE)), null)
   await reached(world, () => world.running.every((one) => one.ready && one.epoch === 1), 'the next epoch')
   for (const replica of world.replicas) {
-    assert.equal(versionOf(replica), LATER)
+    assert.equal(versionOf(replica), world.binaries.later)
     assert.not(replica.mayRollBack)
   }
   assert.is(await settled(world, two.change(UPGRADE)), null, 'there is nothing more')
@@ -67,12 +66,12 @@ test('a member that rolls back after reporting support for a version blocks the 
   const upgraded = zero.change(UPGRADE)
   await world.run(20)
   two.crash()
-  two.binary = EARLIER
+  two.binary = world.binaries.earlier
   two.start()
   for (const other of [zero, one]) world.network.heal(other.memberId, two.memberId)
   assert.is(await settled(world, upgraded), 'bad_change')
   await reached(world, () => world.running.every(({ ready }) => ready), 'all take part')
-  for (const replica of world.replicas) assert.equal(versionOf(replica), EARLIER)
+  for (const replica of world.replicas) assert.equal(versionOf(replica), world.binaries.earlier)
   assert.not(zero.mayRollBack, 'it has written the level down')
   await restart(world, two)
   assert.is(await settled(world, two.change(UPGRADE)), null)
@@ -90,7 +89,7 @@ test('a replica that joins with the old binary between the two steps also blocks
   world.network.heal(two.memberId, zero.memberId)
   assert.is(await settled(world, upgraded), 'bad_change')
   await reached(world, () => world.running.length === 4 && earlier.ready, 'all take part')
-  assert.equal(versionOf(earlier), EARLIER)
+  assert.equal(versionOf(earlier), world.binaries.earlier)
 })
 
 test('a forced upgrade proceeds without a member, which follows with the new binary', async () => {
@@ -100,7 +99,7 @@ test('a forced upgrade proceeds without a member, which follows with the new bin
   two.crash()
   for (const replica of [zero, one]) {
     replica.crash()
-    replica.binary = LATER
+    replica.binary = world.binaries.later
     replica.start()
     await reached(world, () => zero.ready && one.ready, 'both take part')
   }
@@ -110,7 +109,7 @@ test('a forced upgrade proceeds without a member, which follows with the new bin
   await world.run(5000)
   assert.not(two.ready, 'the earlier program is not let in')
   await restart(world, two)
-  assert.equal(versionOf(two), LATER)
+  assert.equal(versionOf(two), world.binaries.later)
   await unload()
 })
 
@@ -121,12 +120,12 @@ test('a member that runs the old binary stops before the change, and continues w
   for (const replica of [zero, one]) await restart(world, replica)
   two.exemptions.add('outdated')
   assert.is(await settled(world, one.change(UPGRADE, true)), null)
-  await reached(world, () => two.ended === 'outdated' || two.binary === LATER, 'it stops')
+  await reached(world, () => two.ended === 'outdated' || two.binary === world.binaries.later, 'it stops')
   two.exemptions.clear()
-  two.binary = LATER
+  two.binary = world.binaries.later
   two.start()
   await reached(world, () => world.running.length === 3 && two.ready, 'it takes part again')
-  assert.equal(versionOf(two), LATER)
+  assert.equal(versionOf(two), world.binaries.later)
   await unload()
 })
 
@@ -138,8 +137,8 @@ test('the old binary is outdated even if only the checkpoint has the new version
   await reached(world, () => two.ready && two.epoch === 1, 'the next epoch')
   // A member that missed a forced upgrade writes the checkpoint first, and may crash before it records the version.
   two.crash()
-  two.directory.requiredVersion = EARLIER
-  two.binary = EARLIER
+  two.directory.requiredVersion = world.binaries.earlier
+  two.binary = world.binaries.earlier
   two.exemptions.add('outdated')
   two.start()
   await reached(world, () => two.ended === 'outdated', 'it stops')
@@ -166,7 +165,7 @@ test('concurrent upgrades on several members start one epoch', async () => {
   await Promise.all(upgraded)
   await world.run(5000)
   for (const replica of world.replicas) {
-    assert.equal(versionOf(replica), LATER)
+    assert.equal(versionOf(replica), world.binaries.later)
     assert.is(replica.epoch, 1)
   }
 })
@@ -178,8 +177,8 @@ test('a replica that would have bootstrapped with a newer version adopts that of
   two.crash()
   const later = emptied(world, two, 2)
   later.crash()
-  later.binary = LATER
-  later.directory.requiredVersion = LATER
+  later.binary = world.binaries.later
+  later.directory.requiredVersion = world.binaries.later
   later.start()
   await world.run(5000)
   assert.is(await settled(world, one.change({ kind: 'replace', id: 2, address: later.address })), null)
@@ -194,7 +193,7 @@ test('a replica that crashes after an upgrade, before recording the version, rec
   const [zero] = world.replicas as [Replica]
   assert.is(await settled(world, zero.change(UPGRADE)), null)
   zero.crash()
-  zero.directory.requiredVersion = EARLIER
+  zero.directory.requiredVersion = world.binaries.earlier
   zero.start()
   await reached(world, () => zero.ready, 'it takes part again')
   assert.not(zero.mayRollBack)

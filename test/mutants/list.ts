@@ -20,6 +20,7 @@ import { COST } from './replica/cost.ts'
 import { DIVERGENCE } from './replica/divergence.ts'
 import { EXECUTION } from './replica/execution.ts'
 import { FORMATS } from './replica/formats.ts'
+import { LONG_STRINGS } from './replica/long-strings.ts'
 import { MEMBERS } from './replica/members.ts'
 import { OUTAGES } from './replica/outages.ts'
 import { PROPOSALS } from './replica/proposals.ts'
@@ -51,6 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...EXECUTION,
   ...CONTRACT,
   ...ALLOWANCES,
+  ...LONG_STRINGS,
   ...COST,
   ...RESOURCE_USE,
   ...DIVERGENCE,

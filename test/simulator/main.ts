@@ -13,11 +13,12 @@
  * (`withApplications`), and half of them have membership changes (`withChanges`). Some have small allowances and a
  * small memory limit (`withLimits`), some have tiny shares of memory (`withShares`), and some span regions
  * (`withRegions`). Half of the runs of the list machine get a demanding one (`withDemands`). A few runs are replaced
- * by one in which only the journal orders two writes (`withStrandedWrite`).
+ * by one in which only the journal orders two writes (`withStrandedWrite`). Most runs with TTLs and scripts also have
+ * long keys and paged strings (`withLongStrings`).
  *
  * `--only` keeps the seeds that draw two binaries (`upgrades`), clients of `collections`, any `applications`, those on
- * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, tiny `shares`, `regions`, or a
- * `demanding` machine.
+ * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, tiny `shares`, `regions`, a
+ * `demanding` machine, or `long` keys and strings.
  */
 import { parseArgs } from 'node:util'
 import { ENDS } from '../core/protocol/explore/steps.ts'
@@ -37,7 +38,15 @@ import { SCENARIOS } from './scenarios/list.ts'
 import { runWith, Series } from './series.ts'
 import { Shrinker } from './shrink.ts'
 import type { SimulationOutcome } from './simulation.ts'
-import { withAbsences, withApplications, withChanges, withDemands, withStrings, withUpgrades } from './variants.ts'
+import {
+  withAbsences,
+  withApplications,
+  withChanges,
+  withDemands,
+  withLongStrings,
+  withStrings,
+  withUpgrades,
+} from './variants.ts'
 import { checkWeakMember, drawWeakMember } from './volumes/weak-member.ts'
 
 const { values } = parseArgs({
@@ -63,6 +72,7 @@ const ENGINES: Readonly<Record<string, readonly EngineMaker[]>> = {
 const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   upgrades: ({ upgrades }) => upgrades !== undefined,
   collections: ({ strings }) => strings !== undefined,
+  long: ({ strings }) => strings?.longKeyBytes !== undefined,
   applications: ({ applications }) => applications !== undefined,
   redis: ({ applications, machine }) => applications !== undefined && machine === 'kv',
   limits: ({ limits }) => limits !== undefined,
@@ -82,6 +92,7 @@ const VARIANTS = [
   withRegions,
   withDemands,
   withShares,
+  withLongStrings,
   withStrandedWrite,
 ]
 

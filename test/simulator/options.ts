@@ -62,6 +62,8 @@ export interface StringOptions {
   readonly thinkMs: number
   /** How far the wall clock of each replica is off while it counts as right. */
   readonly wallOffMs: readonly number[]
+  /** If present, further clients write sparse strings, under keys of up to this many bytes (`LongStrings`). */
+  readonly longKeyBytes?: number
   /** Before anything else happens, a member is down for minutes, and the clocks drift apart. */
   readonly absence?: { readonly replica: number; readonly forMs: number }
 }

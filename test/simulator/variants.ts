@@ -72,12 +72,13 @@ export function withUpgrades(options: Options): Options {
 export function withTwoBinaries(options: Options, restartsOften?: boolean): Options {
   const random = stream(options.seed, 'two programs')
   const [everyMs, afterMs] = [random.pick([100, 300]), random.pick([500, 1e9])]
-  if (restartsOften ?? random.chance(0.2)) return { ...options, upgrades: { everyMs, afterMs, restartsOften: true } }
+  if (restartsOften ?? random.chance(0.2))
+    return { ...options, upgrades: { everyMs, afterMs, restartsOften: true, fromOldest: true } }
   const { network, disk } = options
   const [distanceMs, jitterMs] = [Math.min(network.distanceMs, 5), Math.min(network.jitterMs, 1)]
   return {
     ...options,
-    upgrades: { everyMs: everyMs / 2, afterMs },
+    upgrades: { everyMs: everyMs / 2, afterMs, fromOldest: true },
     network: { ...network, distanceMs, jitterMs, loss: 0, lostCommit: 0, lostOk: 0, deaf: 0 },
     disk: { ...disk, maxMs: Math.min(disk.maxMs, disk.minMs + 2) },
   }
@@ -128,6 +129,16 @@ export function withStrings(options: Options): Options {
   const which = stream(seed, 'slews or no faults').next()
   if (which < 0.25 && replicas > 2) return withSlews(strings)
   return which > 0.85 ? withoutFaults(strings) : strings
+}
+
+/**
+ * Adds clients of long keys and paged strings to the runs of {@link withStrings}. The limits of slow links and of small disks
+ * are scaled to commands of a few bytes, so runs with those get none.
+ */
+export function withLongStrings(options: Options): Options {
+  const { seed, strings, network, space } = options
+  if (strings === undefined || network.bytesPerMs > 0 || space !== null) return options
+  return { ...options, strings: { ...strings, longKeyBytes: stream(seed, 'long keys').pick([1025, 2048, 2049, 8192]) } }
 }
 
 /** Slews a minority of the clocks, instead of setting clocks wrong. */

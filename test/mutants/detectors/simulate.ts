@@ -10,7 +10,7 @@ import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { strandedWrite } from '../../simulator/faults/stranded.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
 import { running } from '../../simulator/scenarios/applications.ts'
-import { FAST_CLOCK } from '../../simulator/scenarios/clients.ts'
+import { FAST_CLOCK, LONG_STRINGS } from '../../simulator/scenarios/clients.ts'
 import { LOADS } from '../../simulator/scenarios/loads.ts'
 import { MIXED_BINARIES } from '../../simulator/scenarios/membership.ts'
 import { isolate } from '../../simulator/scenarios/scenario.ts'
@@ -140,7 +140,13 @@ const { values } = parseArgs({
   },
 })
 
-const SCENARIOS = { ...STREAMS, ...LOADS, fastClock: FAST_CLOCK, mixedBinaries: MIXED_BINARIES }
+const SCENARIOS = {
+  ...STREAMS,
+  ...LOADS,
+  fastClock: FAST_CLOCK,
+  longStrings: LONG_STRINGS,
+  mixedBinaries: MIXED_BINARIES,
+}
 
 function optionsOf(seed: number): Options | null {
   if (values.scenario !== undefined) return { ...SCENARIOS[values.scenario as keyof typeof SCENARIOS].options, seed }

@@ -2,7 +2,7 @@ import type { ChangeRequest, Respond } from '../../../src/consensus/node/base/re
 import { memberWith } from '../../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import { EpaxosError, ErrorCode } from '../../../src/core/base/errors.ts'
-import { supports } from '../../../src/core/protocol/cluster-version.ts'
+import { type ClusterVersion, supports } from '../../../src/core/protocol/cluster-version.ts'
 import type { Membership } from '../../../src/core/protocol/membership.ts'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
 import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoints.ts'
@@ -12,7 +12,7 @@ import { Exemptions } from '../checks/exemptions.ts'
 import { Violation } from '../checks/violation.ts'
 import type { Corruption } from '../faults/corrupt-journal.ts'
 import { Slew } from '../faults/slew.ts'
-import { EARLIER, FORCED, LATER } from '../operations/upgrades.ts'
+import { FORCED } from '../operations/upgrades.ts'
 import { stream } from '../options.ts'
 import { Directory } from './directory.ts'
 import { type Boot, bytesOf, type ReadMode, ReplicaRun, type RunKind } from './replica-run.ts'
@@ -71,13 +71,14 @@ export class SimulatedReplica {
   /** A process that a copy was started beside. */
   #original: ReplicaRun | null = null
   /** The highest cluster version that the installed binary supports. */
-  binary = EARLIER
+  binary: ClusterVersion
 
   constructor(world: World, id: number, { address = memberAddress(id), line = null }: ReplicaOptions = {}) {
     this.#world = world
     this.#line = line
     this.id = id
     this.address = address
+    this.binary = world.binaries.earlier
     this.#memberId = id < world.initialMembers.members.length ? id : -1
     this.#wallOffMs = world.options.strings?.wallOffMs[id] ?? 0
     this.directory = this.newDirectory()
@@ -155,7 +156,7 @@ export class SimulatedReplica {
 
   /** Whether the earlier binary can open the replica's directory. */
   get mayRollBack(): boolean {
-    return supports(EARLIER, this.directory.requiredVersion)
+    return supports(this.#world.binaries.earlier, this.directory.requiredVersion)
   }
 
   /** Whether a process runs on a copy that must be rejected, will be restarted on it, or runs beside one. */
@@ -193,7 +194,7 @@ export class SimulatedReplica {
     if (number > 1) this.#world.counters.add('restarts')
     const opened = this.#open(directory)
     if (opened === null) return
-    if (!supports(this.binary, directory.requiredVersion)) this.binary = LATER
+    if (!supports(this.binary, directory.requiredVersion)) this.binary = this.#world.binaries.later
     const run: ReplicaRun = new ReplicaRun(
       this.#world,
       {
@@ -359,7 +360,7 @@ export class SimulatedReplica {
     if (code === 'removed') return this.#leaves(run)
     if (run.releases.hasFailed && !isOriginal && (code === ErrorCode.storage || code === ErrorCode.corrupt))
       return this.#abandonsLoad(run, code)
-    if (code === ErrorCode.outdated) this.binary = LATER
+    if (code === ErrorCode.outdated) this.binary = this.#world.binaries.later
     // A replica may only be refused if it has not completed the bootstrap, and so has nothing to lose, or if it is a
     // copy.
     const isRefused = code === ErrorCode.refusedByPeers

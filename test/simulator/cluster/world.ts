@@ -20,6 +20,7 @@ import { Violation } from '../checks/violation.ts'
 import { Counters } from '../counters.ts'
 import type { Sabotage } from '../faults/sabotage.ts'
 import { Operator } from '../operations/operator.ts'
+import { type Binaries, binariesOf } from '../operations/upgrades.ts'
 import { type Options, stream } from '../options.ts'
 import { Trace } from '../trace.ts'
 import { Pools, type Workload, workloadOf } from '../workloads/workload.ts'
@@ -39,6 +40,7 @@ export class World {
   readonly counters = new Counters()
   /** All replicas that ever existed; the initial members come first. */
   readonly replicas: SimulatedReplica[]
+  readonly binaries: Binaries
   /** The members of epoch 0. */
   readonly initialMembers: Membership
   /** The invariants across epochs, and within each of them. */
@@ -82,7 +84,8 @@ export class World {
     this.record = new Record(this.workload.unstamped)
     this.sweeps = new SweepWatch(this.counters, new AgeWatch(this.counters, this.time, options))
     this.makeEngine = engine.make
-    this.initialMembers = members(options.replicas, options.fastCrashes)
+    this.binaries = binariesOf(options)
+    this.initialMembers = { ...members(options.replicas, options.fastCrashes), clusterVersion: this.binaries.earlier }
     this.epochs = new Epochs((what) => this.fail(new Violation('Epochs', what)), this.counters)
     this.epochs.members('the initial members', this.initialMembers)
     this.epochs.hasTtls = options.strings !== undefined || options.machine === 'json'

@@ -3,8 +3,6 @@ import { captureExecution } from '../../../src/consensus/execution/snapshot.ts'
 import { EPOCH_SECTION, encodeEpochStart } from '../../../src/consensus/node/checkpoints/epoch-start.ts'
 import { encodeRecords } from '../../../src/core/codec/core.ts'
 import { encodeCoreSnapshot } from '../../../src/core/codec/core-snapshot.ts'
-import { FORMAT_VERSION } from '../../../src/core/codec/primitives/limits.ts'
-import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { membership } from '../../../src/core/protocol/membership.ts'
 import { type MemberRecord, RecordType } from '../../../src/core/protocol/records.ts'
 import { emptySnapshot, emptySnapshotHead } from '../../../src/core/protocol/snapshot.ts'
@@ -14,7 +12,6 @@ import { Violation } from '../checks/violation.ts'
 import { Directory } from '../cluster/directory.ts'
 import { type Boot, bytesOf, CLUSTER, ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'
-import { EARLIER } from '../operations/upgrades.ts'
 import { stream } from '../options.ts'
 
 /** Returns the directory of a member of another cluster, which has completed its bootstrap. */
@@ -32,7 +29,7 @@ export function foreignDirectory(world: World, row: number, number: number): Dir
     { incarnation: bytesOf(random), initialMember: { id: row, members: initialMembers } },
     (directory) => {
       const disk = new MemoryDisk({ schedule: scheduleOf(world, directory) })
-      disk.open().append(encodeRecords(records, OWN_CLUSTER_VERSION))
+      disk.open().append(encodeRecords(records, initialMembers.clusterVersion))
       disk.sync()
       disk.crash()
       return { disk, checkpoints: new MemoryCheckpoints({ schedule: scheduleOf(world, directory) }) }
@@ -63,21 +60,21 @@ export async function laterForeignDirectory(world: World, number: number, addres
   const addresses = [...new Set(world.replicas.map((replica) => replica.address))].slice(-MAX_KNOWN)
   const others = addresses.map((at, i) => ({ id: i, address: at, incarnation: bytesOf(random) }))
   const members = [...others, { id, address, incarnation }]
-  const present = membership(FOREIGN_EPOCH, members)
+  const { clusterVersion } = world.initialMembers
+  const present = membership(FOREIGN_EPOCH, members, { clusterVersion })
   const nothing = emptySnapshotHead(FOREIGN_EPOCH, members.length)
   const { executed, beyond } = nothing
   const checkpoints = new MemoryCheckpoints()
   const store = checkpoints.open()
-  const header = { formatVersion: FORMAT_VERSION, cluster: CLUSTER, id, epoch: FOREIGN_EPOCH, journal: 0 }
+  const header = { formatVersion: clusterVersion.format, cluster: CLUSTER, id, epoch: FOREIGN_EPOCH, journal: 0 }
   const writer = store.begin({ ...header, executed, beyond })
-  const previous = membership(FOREIGN_EPOCH - 1, members)
+  const previous = membership(FOREIGN_EPOCH - 1, members, { clusterVersion })
   await writer.append(EPOCH_SECTION, encodeEpochStart({ clusterId: 'f0'.repeat(16), members: present, previous }))
   await writer.append(
     'members',
-    encodeRecords([{ type: RecordType.start, number: 1, nonce: bytesOf(random) }], OWN_CLUSTER_VERSION),
+    encodeRecords([{ type: RecordType.start, number: 1, nonce: bytesOf(random) }], clusterVersion),
   )
-  for (const chunk of encodeCoreSnapshot(emptySnapshot(nothing), OWN_CLUSTER_VERSION))
-    await writer.append('core', chunk)
+  for (const chunk of encodeCoreSnapshot(emptySnapshot(nothing), clusterVersion)) await writer.append('core', chunk)
   for (const { name, chunks } of captureExecution(world.workload.machine(), new SessionRegistry().capture()).sections) {
     for (const chunk of chunks) await writer.append(name, chunk)
   }
@@ -96,7 +93,14 @@ export function startForeignReplica(
 ): ReplicaRun {
   const run = new ReplicaRun(
     world,
-    { ...boot, ...boot.directory.open(), kind: 'foreign', corruption: null, line: null, binary: EARLIER },
+    {
+      ...boot,
+      ...boot.directory.open(),
+      kind: 'foreign',
+      corruption: null,
+      line: null,
+      binary: world.binaries.earlier,
+    },
     {
       said: () => {},
       reached: () => {},

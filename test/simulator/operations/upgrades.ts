@@ -1,9 +1,14 @@
-import { type ClusterVersion, OWN_CLUSTER_VERSION, supports } from '../../../src/core/protocol/cluster-version.ts'
+import {
+  type ClusterVersion,
+  MIN_CLUSTER_VERSION,
+  OWN_CLUSTER_VERSION,
+  supports,
+} from '../../../src/core/protocol/cluster-version.ts'
 import type { Membership } from '../../../src/core/protocol/membership.ts'
 import { Violation } from '../checks/violation.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
 import type { World } from '../cluster/world.ts'
-import { stream } from '../options.ts'
+import { type Options, stream } from '../options.ts'
 
 /** Members run binaries of two versions, and the cluster version is raised to that of the later one. */
 export interface UpgradeOptions {
@@ -17,11 +22,21 @@ export interface UpgradeOptions {
   readonly interrupts?: boolean
   /** This replica lets the upgrade be finalized only at the operator's request. */
   readonly never?: number
+  /** The cluster starts in the oldest supported format, and not in the latest one. */
+  readonly fromOldest?: boolean
 }
 
 /** The cluster versions of the two binaries. Records, footprints and hashes differ between them (list-machine.ts). */
-export const EARLIER = OWN_CLUSTER_VERSION
-export const LATER: ClusterVersion = { format: OWN_CLUSTER_VERSION.format + 1, machine: 1 }
+export interface Binaries {
+  /** The initial members run this binary. */
+  readonly earlier: ClusterVersion
+  readonly later: ClusterVersion
+}
+
+export function binariesOf({ upgrades }: Options): Binaries {
+  const earlier = upgrades?.fromOldest ? MIN_CLUSTER_VERSION : OWN_CLUSTER_VERSION
+  return { earlier, later: { format: earlier.format + 1, machine: 1 } }
+}
 
 /** The timeout of the final upgrade. It is long because a bootstrap, a catch-up or a join comes first. */
 const UPGRADE_MS = 60_000
@@ -38,11 +53,15 @@ export const FORCED = 'upgrades forced'
 /** Simulates an operator who restarts replicas with either binary, and finalizes the upgrade. */
 export class Upgrades {
   readonly #world: World
+  readonly #earlier: ClusterVersion
+  readonly #later: ClusterVersion
   readonly #random
   readonly #betweenSteps
 
   constructor(world: World) {
     this.#world = world
+    this.#earlier = world.binaries.earlier
+    this.#later = world.binaries.later
     this.#random = stream(world.options.seed, 'upgrades')
     this.#betweenSteps = stream(world.options.seed, 'between the steps')
     world.epochs.onUpgraded = (before) => this.#onUpgraded(before)
@@ -68,7 +87,7 @@ export class Upgrades {
 
   #upgradeAll(): void {
     for (const replica of this.#world.replicas) {
-      if (replica.up && replica.binary === EARLIER) this.#restart(replica, LATER)
+      if (replica.up && replica.binary === this.#earlier) this.#restart(replica, this.#later)
     }
   }
 
@@ -96,25 +115,25 @@ export class Upgrades {
 
   #act({ restartsOften = false }: UpgradeOptions): void {
     const own = this.#world.replicas.filter(({ away, run }) => !away && run?.boot.kind === 'own')
-    const [earlier, later] = [EARLIER, LATER].map((binary) => own.filter((one) => one.binary === binary)) as [
-      SimulatedReplica[],
-      SimulatedReplica[],
-    ]
+    const [earlier, later] = [this.#earlier, this.#later].map((binary) =>
+      own.filter((one) => one.binary === binary),
+    ) as [SimulatedReplica[], SimulatedReplica[]]
     const asked = later.filter(({ ready }) => ready)
-    if (earlier.length > 0 && this.#random.chance(0.7)) this.#restart(this.#random.pick(earlier), LATER)
+    if (earlier.length > 0 && this.#random.chance(0.7)) this.#restart(this.#random.pick(earlier), this.#later)
     else if (asked.length > 0 && this.#random.chance(0.8)) void this.#finalize(this.#random.pick(asked))
     else if (later.length > 0 && (restartsOften || this.#random.chance(0.1))) {
-      this.#restart(this.#random.pick(later), EARLIER)
+      this.#restart(this.#random.pick(later), this.#earlier)
     }
   }
 
   #restart(replica: SimulatedReplica, binary: ClusterVersion): void {
     // The directory may need the later binary by now.
-    if (binary === EARLIER && !replica.mayRollBack) return this.#world.counters.add('binaries that cannot roll back')
+    if (binary === this.#earlier && !replica.mayRollBack)
+      return this.#world.counters.add('binaries that cannot roll back')
     replica.crash()
     replica.binary = binary
     replica.start()
-    this.#world.counters.add(binary === LATER ? 'upgraded binaries' : 'binaries that roll back')
+    this.#world.counters.add(binary === this.#later ? 'upgraded binaries' : 'binaries that roll back')
   }
 
   /** Finalizes the upgrade. After that, all other replicas need the later binary to return. */
@@ -130,7 +149,8 @@ export class Upgrades {
   /** A member that supports the new version misses the upgrade, and restarts with the earlier binary. */
   #rollBackUnnotified(asked: SimulatedReplica): void {
     const { counters, members, network, time } = this.#world
-    const mayRollBack = (one: SimulatedReplica) => one.ready && one.binary === LATER && one.mayRollBack && !one.away
+    const mayRollBack = (one: SimulatedReplica) =>
+      one.ready && one.binary === this.#later && one.mayRollBack && !one.away
     const [member] = members.filter((one) => one !== asked && mayRollBack(one))
     // Otherwise the upgrade is refused before its first step.
     if (member === undefined || asked.runner?.upgrade.lacking.length !== 0) return
@@ -140,7 +160,7 @@ export class Upgrades {
     time.after(UNHEARD_MS, () => {
       if (!this.#world.healed && member.run === run && mayRollBack(member)) {
         counters.add('binaries that roll back between the two steps')
-        this.#restart(member, EARLIER)
+        this.#restart(member, this.#earlier)
       }
       // The links are healed only now, or the process would receive the queued messages.
       for (const other of others) network.heal(other, memberId)
@@ -151,7 +171,7 @@ export class Upgrades {
   #onUpgraded(before: Membership): void {
     const { counters, replicas } = this.#world
     const free = replicas.filter(
-      (one) => one.isIn(before) && one.kept.every(({ requiredVersion: level }) => supports(EARLIER, level)),
+      (one) => one.isIn(before) && one.kept.every(({ requiredVersion: level }) => supports(this.#earlier, level)),
     )
     if (free.length <= (counters.get(FORCED) > 0 ? before.quorums.crashes : 0)) return
     this.#world.fail(new Violation('Epochs', `the cluster is upgraded, but ${free.map(({ id }) => id)} can roll back`))

@@ -1,4 +1,4 @@
-import { injected, isolate, type Scenario, scripted } from './scenario.ts'
+import { crash, injected, isolate, type Scenario, scripted } from './scenario.ts'
 
 /** A tick of 500 ms far exceeds the time to commit a claim, which hides an early end of the ticks that seeds draw. */
 export const FAST_CLOCK: Scenario = {
@@ -12,9 +12,32 @@ export const FAST_CLOCK: Scenario = {
   reaches: ['ticks of sessions'],
 }
 
+export const LONG_STRINGS: Scenario = {
+  name: 'clients write long keys and paged strings through an upgrade, a catch-up and a blackout',
+  options: scripted({
+    durationMs: 4500,
+    changes: {},
+    upgrades: { everyMs: 250, afterMs: 1e9, fromOldest: true },
+    clients: { operations: 1 },
+    strings: { clients: 1, thinkMs: 200, wallOffMs: [], longKeyBytes: 2049 },
+    checkpoints: { minBytes: 100, sliceBytes: 1 << 20, bytesPerMs: 1000, longFactor: 0 },
+    faults: [crash(2500, 2, 1200), { atMs: 4200, kind: 'blackout', forMs: 100 }],
+  }),
+  reaches: [
+    'refused: too_large',
+    'errors of an older format',
+    'writes of long keys',
+    'writes beyond 1 MiB',
+    'writes of strings rolled back',
+    'watched strings changed',
+    'checkpoints installed',
+  ],
+}
+
 /** Sessions, TTLs, scripts and the limits of commands. */
 export const CLIENTS: readonly Scenario[] = [
   FAST_CLOCK,
+  LONG_STRINGS,
   {
     name: 'sessions keep too many results while their requests are repeated',
     options: scripted({

@@ -13,6 +13,7 @@ import { stream } from '../options.ts'
 import { Accounts } from './accounts.ts'
 import { Jobs } from './jobs.ts'
 import { LONGEST_MS, Locks } from './locks.ts'
+import { LongStrings } from './long-strings.ts'
 import { drawMixedCommand, MixedCommands } from './mixed-commands.ts'
 
 /** One command. It is sent once, without a session: if no response arrives, its outcome is unknown. */
@@ -20,6 +21,8 @@ export interface Step {
   readonly command: Uint8Array
   /** The command reads one key, so a quorum may serve it without the log. */
   readonly isRead?: boolean
+  /** The command has a key that a replica may refuse as too large, because its cluster has an older format. */
+  readonly mayBeTooLarge?: boolean
   /** The delay before the client sends the command. */
   readonly afterMs?: number
   /** How long the client waits for a response; {@link TIMEOUT_MS} by default. */
@@ -48,9 +51,15 @@ const TIMEOUT_MS = 1500
 const LATE_MS = 5000
 /** The last commands are sent again after this time. */
 const RETRY_MS = 500
+/** The clients of {@link LongStrings}, and their average pause. They come in addition to the others. */
+const LONG_CLIENTS = 2
+const LONG_THINK_MS = 60
 const REFUSALS: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full', 'clock', 'read_only', 'closed'])
 
-/** Returns one instance of every workload. */
+/** The refusals of a first key, and of any further key, that is too long for the format of the cluster. */
+const KEY_REFUSALS: ReadonlySet<string> = new Set(['too_large', 'bad_command'])
+
+/** Returns one instance of every workload that the clients share. */
 export function allKeyWorkloads(world: World): readonly KeyWorkload[] {
   const usersOf = (random: Random) => {
     const machine = random.pick(world.replicas).run?.machine
@@ -68,6 +77,8 @@ export class StringClients {
   readonly #world: World
   readonly #random: Random
   readonly #workloads: readonly KeyWorkload[]
+  /** Empty if the run has no long keys. */
+  readonly #long: readonly KeyWorkload[]
   #names = 0
   #stopped = false
 
@@ -75,10 +86,14 @@ export class StringClients {
     this.#world = world
     this.#random = stream(world.options.seed, 'string clients')
     this.#workloads = workloads
+    const keyBytes = world.options.strings?.longKeyBytes
+    this.#long = keyBytes === undefined ? [] : [new LongStrings(world, keyBytes)]
   }
 
   start(): void {
-    for (let client = 0; client < (this.#world.options.strings?.clients ?? 0); client++) this.#live()
+    const { clients = 0, thinkMs = 0 } = this.#world.options.strings ?? {}
+    for (let client = 0; client < clients; client++) this.#live(this.#workloads, thinkMs)
+    for (let client = 0; client < LONG_CLIENTS * this.#long.length; client++) this.#live(this.#long, LONG_THINK_MS)
   }
 
   /** Stops sending new requests. */
@@ -92,8 +107,9 @@ export class StringClients {
     if (options.strings === undefined) return
     const hasFailed = () => this.#world.failure !== null
     await time.run(time.now + LONGEST_MS + LATE_MS, hasFailed)
-    let open = this.#workloads.length
-    for (const workload of this.#workloads) {
+    const workloads = [...this.#workloads, ...this.#long]
+    let open = workloads.length
+    for (const workload of workloads) {
       this.#retryUntilDone(workload.last(), () => {
         open--
       })
@@ -102,11 +118,10 @@ export class StringClients {
     throw new Violation('Liveness', 'the last commands of clients without a session get no response')
   }
 
-  #live(): void {
-    const { options, time } = this.#world
-    time.after(HOP_MS + 2 * this.#random.next() * (options.strings?.thinkMs ?? 0), () => {
+  #live(workloads: readonly KeyWorkload[], thinkMs: number): void {
+    this.#world.time.after(HOP_MS + 2 * this.#random.next() * thinkMs, () => {
       if (this.#stopped) return
-      this.#ask(this.#random.pick(this.#workloads).draw(this.#random, this.#name()), () => this.#live())
+      this.#ask(this.#random.pick(workloads).draw(this.#random, this.#name()), () => this.#live(workloads, thinkMs))
     })
   }
 
@@ -188,7 +203,7 @@ export class StringClients {
   }
 
   /** Returns the result at an index of the group; null if the command is refused, or if its outcome is unknown. */
-  #resultOf(response: GroupResponse, { refused }: Step, index: number): Uint8Array | null {
+  #resultOf(response: GroupResponse, { refused, mayBeTooLarge }: Step, index: number): Uint8Array | null {
     if (response.outcome === 'done') {
       const reader = new ResultReader(response.results)
       for (let i = 0; i <= index; i++) reader.next()
@@ -199,7 +214,8 @@ export class StringClients {
       return reader.result
     }
     if (response.outcome === 'unknown') return null
-    if (!REFUSALS.has(response.code)) throw new Violation('Responses', `${response.code}: ${response.message}`)
+    const isExpected = REFUSALS.has(response.code) || (mayBeTooLarge === true && KEY_REFUSALS.has(response.code))
+    if (!isExpected) throw new Violation('Responses', `${response.code}: ${response.message}`)
     this.#world.counters.add(`refused: ${response.code}`)
     refused?.()
     return null
