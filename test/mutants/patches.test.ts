@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { readOptions } from '../model-checker/options.ts'
 import { patchedSources } from '../support/patches.ts'
+import { NEXT } from '../upgrade/next.ts'
 import { MUTANTS } from './list.ts'
 import type { Detector } from './mutant.ts'
 
@@ -26,6 +27,10 @@ test('each patch changes exactly one place in the source', () => {
     }
   }
   assert.equal(outdated, [])
+})
+
+test('so does each patch of the build with the next format', () => {
+  patchedSources(NEXT, ROOT)
 })
 
 test('each test that must kill a mutant exists', () => {

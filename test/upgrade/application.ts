@@ -1,4 +1,4 @@
-/** The load of an upgrade: BullMQ, a script, a lock and keys with TTLs, through each replica. */
+/** The load of an upgrade: BullMQ, a script, a lock, keys with TTLs and new features, through each replica. */
 import { randomUUID } from 'node:crypto'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
@@ -7,6 +7,7 @@ import * as assert from 'uvu/assert'
 import type { Client } from '../../src/client/index.ts'
 import { type LiveCluster, until } from '../live/cluster.ts'
 import type { Build } from './builds.ts'
+import type { Features } from './features.ts'
 
 const require = createRequire(join(import.meta.dirname, '../server/redis/applications/package.json'))
 
@@ -18,6 +19,9 @@ const SCRIPT_KEYS = ['{script}:ids', '{script}:log', '{script}:countdown']
 
 /** With these options, the job of a worker that was stopped is retried within seconds. */
 const QUICK_RETRIES = { lockDuration: 2000, stalledInterval: 1000, maxStalledCount: 100, runRetryDelay: 500 }
+
+/** The number of further writes that each writer needs before and after a step. */
+const PROGRESS = 5
 
 const ignore = () => {}
 
@@ -52,7 +56,12 @@ export class Application {
   }
 
   /** @param build provides the client library */
-  static async start(cluster: LiveCluster, build: Build, acknowledged: Acknowledged): Promise<Application> {
+  static async start(
+    cluster: LiveCluster,
+    build: Build,
+    acknowledged: Acknowledged,
+    features: Features | null,
+  ): Promise<Application> {
     const { connect } = await build.load<typeof import('../../src/client/index.ts')>('client/index.js')
     const clients = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id))))
     const ports = cluster.ids.map((id) => cluster.redisPort(id))
@@ -60,6 +69,7 @@ export class Application {
     for (const [id, client] of clients.entries()) {
       application.#useLibrary(client)
       application.#useRedis([...ports.slice(id), ...ports.slice(0, id)])
+      if (features !== null) application.#tryFeatures(features, cluster.redisPort(id))
     }
     return application
   }
@@ -68,7 +78,7 @@ export class Application {
   progress(): () => boolean {
     const counts = () => [this.#acknowledged.completed.length, ...this.#writers.map(({ done }) => done)]
     const before = counts()
-    return () => counts().every((count, i) => count >= (before[i] as number) + 5)
+    return () => counts().every((count, i) => count >= (before[i] as number) + PROGRESS)
   }
 
   /** Leaves the jobs that are waiting, delayed or active in the queue. */
@@ -120,10 +130,21 @@ export class Application {
     })
   }
 
-  #repeat(write: (id: string) => Promise<void>): void {
+  #tryFeatures(features: Features, port: number): void {
+    const { Redis } = require('ioredis')
+    const connect = () => new Redis(port, '127.0.0.1', { retryStrategy: null }).on('error', ignore)
+    // One try has dozens of writes. Two of them are progress, because the second one starts after the first has ended.
+    this.#repeat((id) => features.tryAll(connect, id).then(() => pause(200)), PROGRESS / 2)
+  }
+
+  /** @param weight how many writes a success counts as */
+  #repeat(write: (id: string) => Promise<void>, weight = 1): void {
     const writer = { done: 0 }
+    const count = () => {
+      writer.done += weight
+    }
     const loop = async () => {
-      for (; !this.#stopped.signal.aborted; await pause(50)) await write(randomUUID()).then(() => writer.done++, ignore)
+      for (; !this.#stopped.signal.aborted; await pause(50)) await write(randomUUID()).then(count, ignore)
     }
     this.#writers.push(writer)
     this.#loops.push(loop())
@@ -131,11 +152,16 @@ export class Application {
 }
 
 /** Fails unless the replica with this Redis port has every acknowledged write, and expires the keys that are due. */
-export async function assertNothingLost(port: number, acknowledged: Acknowledged): Promise<void> {
+export async function assertNothingLost(
+  port: number,
+  acknowledged: Acknowledged,
+  features: Features | null,
+): Promise<void> {
   const { added, completed, scripts, expiries, tokens } = acknowledged
   const { Redis } = require('ioredis')
   const redis = new Redis(port, '127.0.0.1')
   try {
+    await features?.check(redis)
     // A transaction sees each job in exactly one state, even if a worker's last command is still in flight.
     const states = redis.multi()
     for (const state of ['completed', 'delayed']) states.zrange(`bull:jobs:${state}`, 0, -1)

@@ -10,6 +10,7 @@ import { copyWith, type Patch } from '../support/patches.ts'
 import { requiring } from '../support/requirements.ts'
 import { type Build, buildOf, type Program, programOf, WORKING_TREE } from './builds.ts'
 import { BEFORE_RELEASES, RELEASE_COMMITS } from './commits.ts'
+import { Features } from './features.ts'
 import { NEXT, NEXT_FORMAT } from './next.ts'
 import { Operator } from './operator.ts'
 
@@ -21,6 +22,7 @@ function scenario(title: string, body: () => Promise<void>): void {
 }
 
 const ALL = [0, 1, 2]
+const ALONE = ['--id', '0', '--replicas', '1']
 
 /** The application never reads the result of this command, so only the replicas can notice the change. */
 const OTHER_DECR: Patch = {
@@ -38,17 +40,47 @@ async function withPatched(patches: readonly Patch[], body: (program: Program) =
   }
 }
 
-/** Upgrades all replicas, rolls all back, upgrades them again, and finalizes the upgrade to this format. */
+/**
+ * Upgrades all replicas, rolls all back, upgrades them again, and finalizes the upgrade to this format. What the new
+ * features then write must reach a member through its journal, its own checkpoint, and that of a peer.
+ */
 function rollingUpgrade(from: Build, to: Program, format: number): Promise<void> {
   return Operator.use(from, async (operator) => {
+    const { cluster } = operator
+    const path = (name: string) => join(cluster.folder, name)
+    const { format: oldFormat } = (await cluster.status(0)).clusterVersion
+    const features = new Features(oldFormat)
+    operator.features = features
     await operator.roll(ALL, to)
     // A backup takes a checkpoint, so replica 0 restarts from a checkpoint of the other build, each way.
-    await operator.run(to, 'backup', join(operator.cluster.folder, 'new.backup'))
+    await operator.run(to, 'backup', path('new.backup'))
+    await operator.run(from.program, 'restore', path('new.backup'), '--data', path('restored'), ...ALONE)
     await operator.roll(ALL, from.program)
-    await operator.run(from.program, 'backup', join(operator.cluster.folder, 'old.backup'))
+    await operator.run(from.program, 'backup', path('old.backup'))
     await operator.roll(ALL, to)
-    await operator.step(() => operator.run(to, 'upgrade'))
-    for (const id of ALL) assert.is((await operator.cluster.status(id)).clusterVersion.format, format)
+
+    await operator.step(async () => {
+      features.formats = [oldFormat, format]
+      await operator.run(to, 'upgrade')
+      for (const id of ALL) {
+        await until(
+          `replica ${id} is upgraded`,
+          async () => (await cluster.status(id)).clusterVersion.format === format,
+        )
+      }
+      features.formats = [format, format]
+    })
+    await operator.step(async () => {
+      await cluster.stop(1, 'SIGKILL')
+      await operator.start([1], to)
+    })
+    await operator.step(async () => {
+      await cluster.stop(2, 'SIGKILL')
+      await operator.outlast()
+      await operator.start([2], to)
+    })
+    await Promise.all(ALL.map((id) => cluster.stop(id, 'SIGKILL')))
+    await operator.start(ALL, to)
     await operator.finishJobs()
   })
 }

@@ -13,13 +13,12 @@ export const NEXT: readonly Patch[] = [
     from: `export const FORMAT_VERSION = ${FORMAT_VERSION}\n`,
     to: `export const FORMAT_VERSION = ${NEXT_FORMAT}\nexport const present = { isNext: false }\n`,
   },
-  // A state machine that changes follows the cluster version.
+  // The store reads its differences from its `Format`. The footprint builder has none, so it gets a global flag.
+  { file: 'store/base/format.ts', from: '  return {\n', to: `  return {\n    isNext: number >= ${NEXT_FORMAT},\n` },
   {
     file: 'store/key-value/machine.ts',
-    from: '    this.watches = this.queries\n',
-    to: `    this.watches = this.queries
-    const useVersion = ({ format }: { format: number }) => void (present.isNext = format >= ${NEXT_FORMAT})
-    Object.assign(this, { versioning: { version: 0, names: {}, useVersion } })\n`,
+    from: '        calls.use(this.format, machine)\n',
+    to: '        calls.use(this.format, machine)\n        present.isNext = this.format.isNext\n',
   },
   {
     file: 'store/key-value/machine.ts',
@@ -30,7 +29,7 @@ export const NEXT: readonly Patch[] = [
   {
     file: 'store/key-value/machine.ts',
     from: 'return hex(parts.reduce(',
-    to: "return (present.isNext ? 'next' : '') + hex(parts.reduce(",
+    to: "return (this.format.isNext ? 'next' : '') + hex(parts.reduce(",
   },
   // Footprints.
   {
@@ -103,38 +102,17 @@ function areSame(`,
   {
     file: 'store/scripting/script.ts',
     from: '      result.bytes(reply)\n',
-    to: `      const differs = present.isNext && Buffer.from(reply).includes('banana')
+    to: `      const differs = keyspace.format.isNext && Buffer.from(reply).includes('banana')
       result.bytes(differs ? reply.map((byte) => (byte === 0x61 ? 0x41 : byte)) : reply)\n`,
   },
-  {
-    file: 'store/scripting/script.ts',
-    from: "import type { Keyspace } from '../keyspace/keyspace.ts'\n",
-    to:
-      "import type { Keyspace } from '../keyspace/keyspace.ts'\n" +
-      "import { present } from '../../core/protocol/cluster-version.ts'\n",
-  },
   // A new command: ATTACH key value.
-  {
-    file: 'store/commands/operations.ts',
-    from: '  const { definition, keys, isWide } = command\n',
-    to: `  const { definition, keys, isWide } = command
-  if (definition.name === 'attach' && !present.isNext) {
-    throw new EpaxosError('bad_command', 'ATTACH needs format ${NEXT_FORMAT}: epaxos upgrade')
-  }\n`,
-  },
-  {
-    file: 'store/commands/operations.ts',
-    from: "import type { Keyspace } from '../keyspace/keyspace.ts'\n",
-    to:
-      "import type { Keyspace } from '../keyspace/keyspace.ts'\n" +
-      "import { present } from '../../core/protocol/cluster-version.ts'\n",
-  },
   {
     file: 'store/commands/strings/strings.ts',
     from: '  append: {\n',
     to: `  attach: {
     spec: [3, writes(1), 'write denyoom fast'],
     help: ['key value', 'Appends to a value.'],
+    since: ${NEXT_FORMAT},
     run: (context) => overwrite(context, null, context.args[0] as Uint8Array),
   },
   append: {\n`,

@@ -4,11 +4,17 @@ import { Cli, type CliResult } from '../support/cli.ts'
 import { volume } from '../support/volumes.ts'
 import { Application, assertNothingLost, missing, nothingAcknowledged } from './application.ts'
 import type { Build, Program } from './builds.ts'
+import type { Features } from './features.ts'
+
+/** Only {@link Operator.outlast} writes this much while a member is down. */
+const BACKLOG_LIMIT_BYTES = 16 << 20
 
 /** Takes a cluster of three through the steps of docs/upgrade.md, and checks it after each. */
 export class Operator {
   readonly cluster: LiveCluster
   acknowledged = nothingAcknowledged()
+  /** If set, the load also tries the features of later formats. */
+  features: Features | null = null
   readonly #initial: Build
   readonly #programs: Program[]
 
@@ -24,7 +30,8 @@ export class Operator {
     // Replica 2 has the other journal, so that both are read by another build.
     const before = (_: string, id: number) => ['env', `EPAXOS_JOURNAL=${id === 2 ? 'lmdb' : 'file'}`]
     const program = (id: number) => programs[id] as Program
-    return LiveCluster.use({ program, before }, (cluster) => body(new Operator(cluster, initial, programs)))
+    const flags = ['--backlog-limit-bytes', `${BACKLOG_LIMIT_BYTES}`]
+    return LiveCluster.use({ program, before, flags }, (cluster) => body(new Operator(cluster, initial, programs)))
   }
 
   /** Runs a command that must succeed, and returns its stdout. */
@@ -66,9 +73,19 @@ export class Operator {
     }
   }
 
+  /** Writes until an epoch rollover discards the backlog of the member that is down, which then needs a checkpoint. */
+  async outlast(): Promise<void> {
+    const { cluster } = this
+    const { rollovers } = await cluster.status(0)
+    await this.#until('the epoch rolls over', async () => {
+      await fetch(`${cluster.url(0)}/kv/filler`, { method: 'PUT', body: new Uint8Array(1 << 20) })
+      return (await cluster.status(0)).rollovers > rollovers
+    })
+  }
+
   /** Runs an action under load. Then it pauses the load, and checks the cluster. */
   async step(action: () => Promise<unknown>, { endsWrites = false } = {}): Promise<void> {
-    const application = await Application.start(this.cluster, this.#initial, this.acknowledged)
+    const application = await Application.start(this.cluster, this.#initial, this.acknowledged, this.features)
     try {
       await this.#until('writes before the step', application.progress())
       await action()
@@ -82,7 +99,7 @@ export class Operator {
   /** Fails unless all members have every acknowledged write, and the same state hash. */
   async check(): Promise<void> {
     const { cluster } = this
-    for (const id of cluster.ids) await assertNothingLost(cluster.redisPort(id), this.acknowledged)
+    for (const id of cluster.ids) await assertNothingLost(cluster.redisPort(id), this.acknowledged, this.features)
     await cluster.converged()
     assert.ok((await cluster.status(0)).stateHash, 'the state hash is known')
   }

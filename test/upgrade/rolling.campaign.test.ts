@@ -41,6 +41,9 @@ const LATER = await programOf(folder)
  */
 const LONGEST_MS = Number(process.env.EPAXOS_UPGRADE_MS ?? 5000)
 
+/** Stores the reply to a command that only the next format has, or its error. */
+const STORING = "return redis.call('set', KEYS[1], cjson.encode(redis.pcall('attach', KEYS[1], 'a')))"
+
 const CONSTANTS = 'core/protocol/cluster-version.ts'
 
 /**
@@ -120,17 +123,27 @@ test('replicas are upgraded one by one, some roll back and forward, and then all
     const upgrade = () => runCli(['upgrade', '--url', cluster.url(0)])
     const levels = async () =>
       (await Promise.all(cluster.ids.map((id) => cluster.status(id)))).map(({ clusterVersion: level }) => level)
+    const attach = async () => {
+      await until('its port for Redis', async () => (await redis.send('ping')).startsWith('+PONG'))
+      return await redis.send('attach', 'new', 'a')
+    }
 
     try {
+      const unknown = await attach()
+      assert.match(unknown, /^-ERR unknown command/)
       const early = some('replicas that go back and forth', [1, 2], 1)
       for (const id of early) await restart(id, LATER)
+      await redis.send('eval', STORING, '1', 'error')
+      const stored = await Promise.all(timed.map((client) => client.get('error')))
+      assert.match(String(stored[0]), /unknown/i)
+      assert.equal(stored, [stored[0], stored[0], stored[0]], 'both binaries give a script the same error')
       const refused = await upgrade()
       assert.is(refused.code, 1, refused.stderr)
       assert.match(refused.stderr, /replica 0 .* must be up and run a binary that supports format/)
       for (const id of early) await restart(id, null)
       for (const id of [1, 2, 0]) await restart(id, LATER)
-      await until('its port for Redis', async () => (await redis.send('ping')).startsWith('+PONG'))
-      assert.match(await redis.send('attach', 'new', 'a'), /ATTACH needs format/)
+      redis.close()
+      assert.is(await attach(), unknown)
       assert.is(await redis.send('eval', "return 'banana'", '0'), '$6\r\nbanana')
 
       const upgraded = await upgrade()
@@ -138,7 +151,7 @@ test('replicas are upgraded one by one, some roll back and forward, and then all
       assert.match(upgraded.stdout, `The cluster has format ${NEXT_FORMAT}, in epoch 1.`)
       await cluster.allReady()
       for (const { format } of await levels()) assert.is(format, NEXT_FORMAT)
-      assert.is(await redis.send('attach', 'new', 'a'), ':1')
+      assert.is(await attach(), ':1')
       assert.is(await redis.send('eval', "return 'banana'", '0'), '$6\r\nbAnAnA')
 
       await timedCalls.stop()

@@ -1,0 +1,188 @@
+/** The part of the load of an upgrade that tries the features of later formats. Add those of each new format. */
+import * as assert from 'uvu/assert'
+import { NEXT_FORMAT } from './next.ts'
+
+/** The part of an ioredis client that is used here. */
+export interface Connection {
+  call(...words: string[]): Promise<unknown>
+  disconnect(): void
+}
+
+/** Replies are compared as texts: an error starts with `-`, and commas separate the elements of an array. */
+interface Feature {
+  /** The format that introduces the feature. */
+  readonly since: number
+  /** A command that behaves alike in all formats, and runs first. */
+  readonly setUp?: readonly string[]
+  /** Its first argument is a key. */
+  readonly command: readonly string[]
+  /** The replies below that format, and from it on. */
+  readonly before: RegExp
+  readonly after: RegExp
+  /** A read that shows the effect for the rest of the test, and its reply. */
+  readonly effect?: readonly [read: readonly string[], reply: string]
+}
+
+const MIB = 1 << 20
+const LONG_KEY = { since: 14, before: /^-ERR .*\b1024\b/, after: /^OK$/ }
+const LONG_STRING = { since: 14, before: /^-ERR string exceeds maximum allowed size \(1048576 bytes\)/ }
+const SCORED = [...'abcdefgh'].flatMap((member, rank) => [`${rank}`, member])
+
+/** @param id occurs in no other call */
+function featuresOf(id: string): Feature[] {
+  const key = (name: string, bytes = 0) => `${name}/${id}`.padEnd(bytes, '.')
+  const [plain, lasting, longest] = [key('plain', 1025), key('timed', 2049), key('longest', 8192)]
+  const [bit, field] = [key('bit'), key('field')]
+  const [farBit, farField, range] = [key('far bit'), key('far field'), key('range')]
+  return [
+    { ...LONG_KEY, command: ['set', plain, id], effect: [['get', plain], id] },
+    { ...LONG_KEY, command: ['set', lasting, id, 'ex', '3600'], effect: [['get', lasting], id] },
+    { ...LONG_KEY, command: ['set', key('brief', 4096), id, 'px', '200'] },
+    { ...LONG_KEY, command: ['hset', longest, 'field', id], after: /^1$/, effect: [['hget', longest, 'field'], id] },
+    // These two only store the string in another form, which shows in the state hash.
+    {
+      since: 14,
+      command: ['setbit', bit, '40000', '1'],
+      before: /^0$/,
+      after: /^0$/,
+      effect: [['bitpos', bit, '1'], '40000'],
+    },
+    {
+      since: 14,
+      command: ['bitfield', field, 'incrby', 'u16', '39992', '777'],
+      before: /^777$/,
+      after: /^777$/,
+      effect: [['bitfield_ro', field, 'get', 'u16', '39992'], '777'],
+    },
+    {
+      ...LONG_STRING,
+      command: ['setbit', farBit, '1000000000', '1'],
+      after: /^0$/,
+      effect: [['bitpos', farBit, '1'], '1000000000'],
+    },
+    {
+      ...LONG_STRING,
+      command: ['bitfield', farField, 'incrby', 'u16', `${8 * MIB - 8}`, '777'],
+      after: /^777$/,
+      effect: [['bitfield_ro', farField, 'get', 'u16', `${8 * MIB - 8}`], '777'],
+    },
+    {
+      ...LONG_STRING,
+      command: ['setrange', range, `${2 * MIB}`, id],
+      after: new RegExp(`^${2 * MIB + id.length}$`),
+      effect: [['getrange', range, `${2 * MIB}`, '-1'], id],
+    },
+    {
+      ...LONG_STRING,
+      setUp: ['setrange', 'full', `${MIB - 1}`, 'x'],
+      command: ['append', 'full', 'y'],
+      after: /^\d{7}$/,
+      effect: [['getrange', 'full', `${MIB - 1}`, `${MIB}`], 'xy'],
+    },
+    {
+      since: 14,
+      setUp: ['set', 'letter', 'a'],
+      command: ['bitpos', 'letter', '1', '-1', '-2'],
+      before: /^-1$/,
+      after: /^1$/,
+    },
+    {
+      since: 14,
+      setUp: ['zadd', 'scored', ...SCORED],
+      command: ['zscan', 'scored', '0', 'count', '1'],
+      before: /^[1-9]\d*,[a-h],\d$/,
+      after: /^0,a,0,b,1,c,2,d,3,e,4,f,5,g,6,h,7$/,
+    },
+    { since: NEXT_FORMAT, command: ['attach', key('new'), 'a'], before: /^-ERR unknown .*command/i, after: /^1$/ },
+  ]
+}
+
+/** Both scripts store what they get, so that a replica which gets something else ends with another state hash. */
+const STORING = `
+  local reply = redis.pcall(unpack(ARGV))
+  redis.call('set', KEYS[1], cjson.encode(reply))
+  return reply`
+const PUBLISHING = `
+  local reply = { redis.call('publish', KEYS[2], ARGV[1]), unpack(ARGV) }
+  redis.call('set', KEYS[1], cjson.encode(reply))
+  return reply`
+
+/** The errors of a replica that is starting or stopping. */
+const UNAVAILABLE = /^(UNKNOWN|LOADING|TRYAGAIN|MISCONF|READONLY)/
+
+/** Tries each feature, directly and in a script, and checks the replies against the format of the cluster. */
+export class Features {
+  /** The formats that the cluster may have. They differ only while an upgrade is being finalized. */
+  formats: readonly [min: number, max: number]
+  /** The first unexpected replies. */
+  readonly #wrong: string[] = []
+  /** The effects of the acknowledged commands. */
+  readonly #effects: NonNullable<Feature['effect']>[] = []
+
+  constructor(format: number) {
+    this.formats = [format, format]
+  }
+
+  /**
+   * Rejects if a connection is lost, or the replica is not available.
+   *
+   * @param connect returns a connection to one replica, which never reconnects or resends
+   * @param id occurs in no other call
+   */
+  async tryAll(connect: () => Connection, id: string): Promise<void> {
+    const [redis, subscriber] = [connect(), connect()]
+    const direct = featuresOf(id).map((feature) => this.#try(feature, redis, feature.command))
+    const scripted = featuresOf(`${id}s`).map((feature, i) => {
+      const keys = [`reply/${id}/${i}`, feature.command[1] as string]
+      return this.#try(feature, redis, ['eval', STORING, '2', ...keys, ...feature.command])
+    })
+    const outcomes = await Promise.allSettled([...direct, ...scripted, this.#publish(redis, subscriber, id)])
+    redis.disconnect()
+    subscriber.disconnect()
+    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
+  }
+
+  /** Fails if a reply was wrong, or if the replica lacks the effect of an acknowledged command. */
+  async check(redis: Connection): Promise<void> {
+    assert.equal(this.#wrong, [], `unexpected replies: ${this.#wrong.join('; ')}`)
+    const replies = await Promise.all(this.#effects.map(([read]) => replyTo(redis, read)))
+    for (const [i, [read, reply]] of this.#effects.entries()) assert.is(replies[i], reply, shown(read))
+  }
+
+  async #try(feature: Feature, redis: Connection, words: readonly string[]): Promise<void> {
+    const [min] = this.formats
+    if (feature.setUp !== undefined) await redis.call(...feature.setUp)
+    const reply = await replyTo(redis, words)
+    this.#compare(feature, min, reply)
+    if (feature.effect !== undefined && feature.after.test(reply)) this.#effects.push(feature.effect)
+  }
+
+  async #publish(redis: Connection, subscriber: Connection, id: string): Promise<void> {
+    const [min] = this.formats
+    const channel = `channel/${id}`
+    await subscriber.call('subscribe', channel)
+    const reply = await replyTo(redis, ['eval', PUBLISHING, '2', `reply/${id}`, channel, 'first', 'second'])
+    // The count is only known if the subscriber has stayed connected.
+    await subscriber.call('ping')
+    const feature = { since: 14, command: ['publish', channel], before: /^0,first,second$/, after: /^1,first,second$/ }
+    this.#compare(feature, min, reply)
+  }
+
+  /** @param min the lowest format that the cluster may have had when the command was sent */
+  #compare({ since, command, before, after }: Feature, min: number, reply: string): void {
+    const [, max] = this.formats
+    const isRight = (min < since && before.test(reply)) || (max >= since && after.test(reply))
+    if (!isRight && this.#wrong.length < 10) this.#wrong.push(`${shown(command)} in format ${min} to ${max}: ${reply}`)
+  }
+}
+
+function replyTo(redis: Connection, words: readonly string[]): Promise<string> {
+  return redis.call(...words).then(String, (error: Error) => {
+    if (error.name !== 'ReplyError' || UNAVAILABLE.test(error.message)) throw error
+    return `-${error.message}`
+  })
+}
+
+function shown(words: readonly string[]): string {
+  return words.map((word) => word.slice(0, 60)).join(' ')
+}
