@@ -71,11 +71,21 @@ export const NEXT: readonly Patch[] = [
   {
     file: 'consensus/node/member/outgoing.ts',
     from: 'function areSame(',
-    to: `function turned(bytes: Uint8Array, { clusterVersion }: Membership): Uint8Array {
+    to: `export function turned(bytes: Uint8Array, { clusterVersion }: Membership): Uint8Array {
   return clusterVersion.format >= ${NEXT_FORMAT} ? bytes.map((byte) => byte ^ 0xff) : bytes
 }
 
 function areSame(`,
+  },
+  {
+    file: 'consensus/node/member/transfers.ts',
+    from: 'sealedFrames([encodeMessage(message)], this',
+    to: 'sealedFrames([turned(encodeMessage(message), this.#options.members)], this',
+  },
+  {
+    file: 'consensus/node/member/transfers.ts',
+    from: 'import { sealedFrames }',
+    to: "import { turned } from './outgoing.ts'\nimport { sealedFrames }",
   },
   // Records, and the core in checkpoints.
   {

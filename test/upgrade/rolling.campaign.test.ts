@@ -244,7 +244,8 @@ test('a binary that is two formats ahead names the version to run first', () =>
       {
         file: CONSTANTS,
         from: 'Record<number, string>> = {',
-        to: `Record<number, string>> = { ${NEXT_FORMAT}: 'NEXT',`,
+        // Only a released format has a rolling upgrade, and the present one may not be released yet.
+        to: `Record<number, string>> = { ...{ ${FORMAT_VERSION}: 'THIS' }, ${NEXT_FORMAT}: 'NEXT',`,
       },
     ])
     try {
