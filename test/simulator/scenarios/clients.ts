@@ -15,13 +15,13 @@ export const FAST_CLOCK: Scenario = {
 export const LONG_STRINGS: Scenario = {
   name: 'clients write long keys and paged strings through an upgrade, a catch-up and a blackout',
   options: scripted({
-    durationMs: 4500,
-    changes: {},
+    durationMs: 5000,
+    changes: { backlogLimitBytes: 1000 },
     upgrades: { everyMs: 250, afterMs: 1e9, fromOldest: true },
     clients: { operations: 1 },
     strings: { clients: 1, thinkMs: 200, wallOffMs: [], longKeyBytes: 2049 },
-    checkpoints: { minBytes: 100, sliceBytes: 1 << 20, bytesPerMs: 1000, longFactor: 0 },
-    faults: [crash(2500, 2, 1200), { atMs: 4200, kind: 'blackout', forMs: 100 }],
+    checkpoints: { minBytes: 100, sliceBytes: 1 << 20, bytesPerMs: 1000 },
+    faults: [crash(2000, 2, 2200), { atMs: 4800, kind: 'blackout', forMs: 100 }],
   }),
   reaches: [
     'refused: too_large',
@@ -30,7 +30,7 @@ export const LONG_STRINGS: Scenario = {
     'writes beyond 1 MiB',
     'writes of strings rolled back',
     'watched strings changed',
-    'checkpoints installed',
+    "epochs entered by a peer's checkpoint",
   ],
 }
 
