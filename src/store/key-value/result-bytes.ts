@@ -1,7 +1,7 @@
 import { latin1, readU16 } from '../../core/base/bytes.ts'
 import { definitionAt, readDataCommand } from '../commands/decoding.ts'
 import { isCommand, itemsOf } from '../commands/operations.ts'
-import { Code, ITEM_HEADER_BYTES, isList } from '../encoding/commands.ts'
+import { Code, ITEM_HEADER_BYTES, isList, MAX_VALUE_BYTES } from '../encoding/commands.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { isString, stringLength } from '../keyspace/paged-string.ts'
 
@@ -31,7 +31,7 @@ export function resultBytes(keyspace: Keyspace, bytes: Uint8Array, start: number
   if (code !== Code.data || !STRING_READS.has(definitionAt(bytes, start)?.name)) return 0
   const { keys = [], args = [] } = readDataCommand(bytes, keyStart, keyEnd, end, keyspace.format) ?? {}
   let sum = FRAMING_BYTES
-  for (const key of keys) sum += FRAMING_BYTES + Math.min(stringBytes(keyspace, key, 0, key.length), rangeBytes(args))
+  for (const key of keys) sum += FRAMING_BYTES + rangeBytes(stringBytes(keyspace, key, 0, key.length), args)
   return sum
 }
 
@@ -54,9 +54,12 @@ function stringBytes(keys: Keyspace, bytes: Uint8Array, start: number, end: numb
   return entry < 0 || !isString(keyspace.records, entry) ? 0 : stringLength(keyspace.records, entry)
 }
 
-/** The length of the range between two offsets that count from the same end; infinite for any other arguments. */
-function rangeBytes(args: readonly Uint8Array[]): number {
-  const [first = Number.NaN, last = Number.NaN] = args.map((arg) => Number(latin1(arg.subarray(0, 20))))
+/** The most that a range has of a string with this length; all of it if the arguments are no range. */
+function rangeBytes(length: number, args: readonly Uint8Array[]): number {
+  const offsets = args.map((arg) => Number(latin1(arg.subarray(0, 20))))
+  // Format 13 has no longer strings, and bounds only a range whose offsets count from the same end.
+  const resolved = length > MAX_VALUE_BYTES ? offsets.map((at) => (at < 0 ? Math.max(0, length + at) : at)) : offsets
+  const [first = Number.NaN, last = Number.NaN] = resolved
   const isBounded = Number.isSafeInteger(last - first) && first < 0 === last < 0
-  return isBounded ? Math.max(last - first + 1, 0) : Number.POSITIVE_INFINITY
+  return isBounded ? Math.min(Math.max(last - first + 1, 0), length) : length
 }

@@ -72,29 +72,26 @@ for (const [kind, start, statuses] of [
   })
 }
 
-/** Sends a second request on a connection that is taken for heavy. Returns its status, and whether it was served. */
+/** Sends requests on a connection that is taken for heavy. Returns its response, and how many requests were served. */
 async function afterWait(request: string, wait: (socket: Socket) => Promise<unknown>): Promise<[string, number]> {
   const { budget } = new FakeRequests(0)
-  budget.scheduler.newcomerWork.set('', 1 << 20)
+  budget.scheduler.newcomerWork = 1 << 20
   budget.scheduler.ask = (share, onTurn) => {
     share.onTurn = onTurn
     return 0
   }
-  let [taken, served] = [0, -1]
+  let served = 0
   let connection: HttpConnection | undefined
-  const serve = (reply: HttpReply) => ++served >= 0 && reply.noContent()
+  const serve = (reply: HttpReply) => ++served > 0 && reply.noContent()
   const server = createServer((request, response) => {
     connection ??= new HttpConnection(request.socket, budget, serve)
-    taken++
     connection.take(new HttpReply(request, response, connection, false))
   })
   await once(Object.assign(server, { httpAllowHalfOpen: true }).listen(0, '127.0.0.1'), 'listening')
   const socket = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => {})
-  socket.write(GET)
-  await once(socket, 'data')
   const response = text(socket).catch(() => '')
   socket.write(request.replace('\r\n', '\r\nConnection: close\r\n'))
-  await until(() => taken === 2, 'the request')
+  await until(() => connection !== undefined, 'the request')
   await wait(socket)
   connection?.account.share.onTurn?.(1)
   const status = (await response).slice(9, 12)

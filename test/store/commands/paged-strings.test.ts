@@ -132,6 +132,15 @@ test('commands on a huge sparse string skip its absent pages, or are refused wit
   assert.is(client.store.stateHash(), hash)
 })
 
+test('BITOP holds one page of its sources at a time, and the tail of a string is not taken for all of it', () => {
+  const client = withPages('x'.repeat(1_000_000))
+  apply(client, dataCommand('bitop', ['result', 'k', 'k', 'k'], ['OR']))
+  assert.ok(meter.peakMemory < 1_200_000, `${meter.peakMemory} bytes`)
+  client.say('setrange k 30000000 x')
+  const tail = dataCommand('getrange', ['k'], ['29999990', '-1'])
+  assert.ok(client.store.resultBytes(tail, 0, tail.length) < 100)
+})
+
 test('it is a string for the opcodes', () => {
   const text = 'x'.repeat(5000)
   const client = withPages(text)

@@ -172,16 +172,20 @@ export class Channels {
     return this.#listeners[kind].get(name)?.size ?? 0
   }
 
-  /** The number of deliveries that {@link publish} would make now. */
+  /** What {@link publish} would return now. Counting takes from the time for deliveries, since it is as costly. */
   receivers(kind: Message['kind'], channel: Buffer): number {
     if (channel.length > MAX_NAME_BYTES) return 0
-    const listeners = [this.#listeners[kind].get(channel.toString('latin1')) ?? []]
-    for (const [pattern, sessions] of kind === 'channels' ? this.#listeners.patterns : []) {
-      if (matches(Buffer.from(pattern, 'latin1'), channel)) listeners.push(sessions)
-    }
-    let count = 0
-    for (const sessions of listeners) for (const session of sessions) if (receives(session, channel)) count++
-    return count
+    const name = channel.toString('latin1')
+    if ((this.#spentMs ?? 0) >= TURN_MS) return this.count(kind, name)
+    return this.#timed(() => {
+      const listeners = [this.#listeners[kind].get(name) ?? []]
+      for (const [pattern, sessions] of kind === 'channels' ? this.#listeners.patterns : []) {
+        if (matches(Buffer.from(pattern, 'latin1'), channel)) listeners.push(sessions)
+      }
+      let count = 0
+      for (const sessions of listeners) for (const session of sessions) if (receives(session, channel)) count++
+      return count
+    })
   }
 
   /**
@@ -215,9 +219,13 @@ export class Channels {
   }
 
   #deliverTimed(message: Message): number {
+    return this.#timed((startMs) => this.#deliver(message, startMs))
+  }
+
+  #timed(work: (startMs: number) => number): number {
     if (this.#spentMs === null) this.#runtime.soon(() => this.#nextTurn())
     const startMs = this.#runtime.now()
-    const count = this.#deliver(message, startMs)
+    const count = work(startMs)
     this.#spentMs = (this.#spentMs ?? 0) + this.#runtime.now() - startMs
     return count
   }

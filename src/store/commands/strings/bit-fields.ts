@@ -1,3 +1,4 @@
+import { meter } from '../../base/meter.ts'
 import { allocateBytes, traversed } from '../../base/scratch.ts'
 import { PAGE_BYTES, PagedString, type StringValue } from '../../keyspace/paged-string.ts'
 import { type CommandContext, ReplyError, SYNTAX } from '../handler/command-context.ts'
@@ -95,6 +96,7 @@ function combinedPages({ keyspace, keys }: CommandContext, values: StringValue[]
   for (let at = next(0); at < result.length; at = next(at + PAGE_BYTES)) {
     const pages = values.map((value) => value.subarray(at, at + PAGE_BYTES))
     result.set(combined(pages, combine), at)
+    meter.releaseScratch()
   }
   return result
 }

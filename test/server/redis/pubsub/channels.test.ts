@@ -55,4 +55,17 @@ test('the notification of a long key is matched over several turns, and no later
   assert.equal(received, [...Array(12).fill('set'), ...Array(12).fill('del'), 'later'])
 })
 
+test('counting the receivers for a script matches no patterns once the time of the turn is spent', () => {
+  let nowMs = 0
+  const runtime = { ...systemRuntime, now: () => (nowMs += 30), soon() {} }
+  const channels = new Channels(runtime, new FakeRequests(0).budget, () => {})
+  const session = { channels: new Set(), patterns: new Set(), subscriptionCost: 0, principal: { roles: ALL_ROLES } }
+  channels.add('channels', 'news', session as unknown as RedisSession)
+  channels.add('patterns', 'n*', session as unknown as RedisSession)
+  assert.equal(
+    [1, 2, 3].map(() => channels.receivers('channels', Buffer.from('news'))),
+    [2, 2, 1],
+  )
+})
+
 test.run()
