@@ -82,7 +82,7 @@ export class HttpConnection {
   #readMs = 0
   /** True until the client has sent an authorized request. */
   isUnauthenticated = true
-  #requests = 0
+  #loginRequests = 0
 
   constructor(socket: Socket, budget: MemoryBudget, serve: (reply: HttpReply) => void) {
     this.#socket = socket
@@ -210,8 +210,9 @@ export class HttpConnection {
       this.account.share.cancel()
       this.#next()
     })
-    // A connection that waited unauthenticated would be evicted, so its first request takes its turn after the login.
-    if (this.#requests++ === 0) this.#serve(reply)
+    // A connection that waited unauthenticated would be evicted, so it takes its turn after the login. That may follow
+    // a CORS preflight or a challenge.
+    if (this.isUnauthenticated && this.#loginRequests++ < 2) this.#serve(reply)
     else this.inTurn(reply)
   }
 

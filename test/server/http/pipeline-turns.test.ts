@@ -75,7 +75,7 @@ for (const [kind, start, statuses] of [
 /** Sends requests on a connection that is taken for heavy. Returns its response, and how many requests were served. */
 async function afterWait(request: string, wait: (socket: Socket) => Promise<unknown>): Promise<[string, number]> {
   const { budget } = new FakeRequests(0)
-  budget.scheduler.newcomerWork = 1 << 20
+  budget.scheduler.newcomerWork.set('', 1 << 20)
   budget.scheduler.ask = (share, onTurn) => {
     share.onTurn = onTurn
     return 0
@@ -84,7 +84,7 @@ async function afterWait(request: string, wait: (socket: Socket) => Promise<unkn
   let connection: HttpConnection | undefined
   const serve = (reply: HttpReply) => ++served > 0 && reply.noContent()
   const server = createServer((request, response) => {
-    connection ??= new HttpConnection(request.socket, budget, serve)
+    connection ??= Object.assign(new HttpConnection(request.socket, budget, serve), { isUnauthenticated: false })
     connection.take(new HttpReply(request, response, connection, false))
   })
   await once(Object.assign(server, { httpAllowHalfOpen: true }).listen(0, '127.0.0.1'), 'listening')

@@ -69,7 +69,7 @@ export class Share {
   isHeavy = false
   /** Called with the work of the turn that the connection waits for; null if it does not wait. */
   onTurn: ((work: number) => void) | null = null
-  /** Whether the port refuses the waiting input after {@link MAX_DEFERRED_MS}. It then gets a turn that costs nothing. */
+  /** Whether the port refuses the waiting input after {@link MAX_DEFERRED_MS}. That turn costs nothing. */
   hasDeadline = false
   /** For the scheduler: the predicted work of the waiting input, and since when it waits, in ms. */
   inputWork = 0
