@@ -24,7 +24,7 @@ export const LONG_STRINGS: readonly Mutant[] = [
   }),
   simulated('the store follows the format of the binary', {
     file: 'store/key-value/machine.ts',
-    from: 'reserved.format = formatOf(format)',
-    to: 'reserved.format = LATEST_FORMAT',
+    from: 'keyspace.format = formatOf(format)',
+    to: 'keyspace.format = LATEST_FORMAT',
   }),
 ]

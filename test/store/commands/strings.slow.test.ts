@@ -39,7 +39,7 @@ import {
   getAndExpireCommand,
   incrementFloatCommand,
   renameCommand,
-  setBitCommand,
+  setRangeCommand,
 } from '../../support/store/data-commands.ts'
 import { throws } from '../../support/throws.ts'
 import { reduced, volume } from '../../support/volumes.ts'
@@ -248,8 +248,8 @@ test('a transaction whose small operations rewrite too many large values changes
   const machine = new KeyValueMachine()
   run(machine, putCommand('large', new Uint8Array(MAX_VALUE_BYTES)))
   const hash = machine.stateHash()
-  const bits = Array.from({ length: 100 }, (_, i) => setBitCommand('large', i, 1))
-  assert.is(applyMetered(machine, sequenceCommand(bits), { memory: 24 << 20 }).excess?.resource, 'memory')
+  const parts = Array.from({ length: 100 }, (_, i) => setRangeCommand('large', i, 'x'))
+  assert.is(applyMetered(machine, sequenceCommand(parts), { memory: 24 << 20 }).excess?.resource, 'memory')
   assert.is(machine.stateHash(), hash)
 })
 

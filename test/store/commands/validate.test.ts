@@ -46,7 +46,7 @@ test('reads are named as read, everything that may change a key as written, both
   assert.equal(count(transactionCommand({ if: [{ key: 'a', equals: 'x' }], else: [{ get: 'c' }] })), [0, 2])
 })
 
-test('limits: a key has 1 to 1024 bytes, a value up to 1 MiB, a transaction up to 1024 items', () => {
+test('limits: a key has 1 to 8192 bytes, a value up to 1 MiB, a transaction up to 1024 items', () => {
   const machine = new KeyValueMachine()
   const keys = new FootprintBuilder()
   const longest = new Uint8Array(MAX_KEY_BYTES).fill(107)
@@ -58,14 +58,14 @@ test('limits: a key has 1 to 1024 bytes, a value up to 1 MiB, a transaction up t
   assert.is(readResult(apply(machine, getCommand(longest))).value.length, MAX_VALUE_BYTES)
 
   throws(() => getCommand(''), ErrorCode.badCommand)
-  throws(() => getCommand('k'.repeat(1025)), ErrorCode.tooLarge)
+  throws(() => getCommand('k'.repeat(8193)), ErrorCode.tooLarge)
   throws(() => putCommand('k', new Uint8Array(MAX_VALUE_BYTES + 1)), ErrorCode.tooLarge)
   throws(() => incrementCommand('k', 2 ** 53), ErrorCode.badCommand)
   const gets = Array.from({ length: 1025 }, () => ({ get: 'k' }))
   throws(() => transactionCommand({ then: gets }), ErrorCode.tooLarge)
 
   const emptyKey = Uint8Array.of(2, 0, 0, 0)
-  const longKey = Uint8Array.of(2, 0, 1, 4, ...new Uint8Array(1025))
+  const longKey = Uint8Array.of(2, 0, 1, 32, ...new Uint8Array(8193))
   const longValue = new Uint8Array(MAX_VALUE_BYTES + 6)
   longValue.set([1, 0, 1, 0, 107])
   throws(() => footprint(machine, emptyKey, keys), ErrorCode.badCommand)

@@ -304,7 +304,7 @@ test('a snapshot is restored wherever its chunks are cut, and a corrupt one chan
 
 test('a key that no snapshot could hold is not inserted, even if validation was skipped', () => {
   const machine = new KeyValueMachine()
-  for (const length of [0, 1025]) {
+  for (const length of [0, 8193]) {
     const command = Uint8Array.of(1, 0, length & 255, length >> 8, ...new Uint8Array(length))
     assert.equal(apply(machine, command), Uint8Array.of(ResultOutcome.invalid))
   }

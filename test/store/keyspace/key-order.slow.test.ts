@@ -176,7 +176,7 @@ test('queries are not commands, and malformed ones are refused', () => {
   }
   throws(() => store.queries.prepare(Uint8Array.of(0xff, 0, 0, 0, 1, 0, 0, 0), 0, 6), 'bad_command')
   for (const limit of [0, 1.5, 1001, Number.NaN]) throws(() => pageCommand({ limit }), 'bad_command')
-  throws(() => pageCommand({ prefix: 'x'.repeat(1025) }), 'too_large')
+  throws(() => pageCommand({ prefix: 'x'.repeat(8193) }), 'too_large')
   throws(() => pageCommand({ after: 7 as never }), 'bad_command')
   throws(() => scanCommand(2 ** 32, 1), 'bad_command')
   for (const result of [new Uint8Array(0), utf8('nonsense'), Uint8Array.of(0, 0, 0, 0, 0, 9)]) {

@@ -85,18 +85,9 @@ export class WatchedKeyspace extends Keyspace {
     return super.find(bytes, start, end)
   }
 
-  override put(
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    value: Uint8Array,
-    valueStart: number,
-    valueEnd: number,
-    deadlineMs = 0,
-    stampMs = 0,
-  ): void {
-    this.#access.write(bytes, start, end)
-    super.put(bytes, start, end, value, valueStart, valueEnd, deadlineMs, stampMs)
+  override put(...args: Parameters<Keyspace['put']>): void {
+    this.#access.write(args[0], args[1], args[2])
+    super.put(...args)
   }
 
   override expire(bytes: Uint8Array, start: number, end: number, deadlineMs: number, stampMs: number): void {

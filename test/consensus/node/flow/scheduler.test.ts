@@ -236,7 +236,7 @@ test('after a large reply that took over 50 ms, the next one waits for twice tha
   assert.equal(startsMs, [0, 0, 0, 1000, 1160, 1320])
 })
 
-test('after a request with a large reply, waiting connections are accepted for twice the time that the port takes', () => {
+test('after a large reply, waiting connections are accepted for twice the time that the port takes', () => {
   let [nowMs, turnMs] = [0, 0]
   const due: (() => void)[] = []
   const soon = (action: () => void) => void due.push(action)

@@ -117,8 +117,8 @@ test('a field with the earliest possible expiry time expires', () => {
 test('a key that is too long is refused wherever it stands', () => {
   const command = dataCommand('lmove', ['a', 'b'.repeat(1000)], ['LEFT', 'LEFT'])
   const at = Buffer.from(command).indexOf('b'.repeat(1000))
-  const longer = Buffer.concat([command.subarray(0, at - 2), Uint8Array.of(3000 & 255, 3000 >> 8)])
-  const whole = Buffer.concat([longer, Buffer.alloc(3000, 'b'), command.subarray(at + 1000)])
+  const longer = Buffer.concat([command.subarray(0, at - 2), Uint8Array.of(9000 & 255, 9000 >> 8)])
+  const whole = Buffer.concat([longer, Buffer.alloc(9000, 'b'), command.subarray(at + 1000)])
   throws(() => send(new KeyValueStore(), Uint8Array.from(whole)), ErrorCode.badCommand)
 })
 

@@ -5,6 +5,7 @@ import { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.
 import { FootprintBuilder } from '../../../../src/core/engine/footprint.ts'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { RedisScripts } from '../../../../src/server/redis/script-runner.ts'
+import { LATEST_FORMAT } from '../../../../src/store/base/format.ts'
 import { ResultOutcome } from '../../../../src/store/encoding/command-results.ts'
 import { deleteCommand, ITEM_HEADER_BYTES, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { Role, Roles } from '../../../../src/store/encoding/roles.ts'
@@ -263,7 +264,10 @@ test('running out of memory stops the replica, and is not a script error', () =>
   const failing = () => {
     throw new RangeError('Array buffer allocation failed')
   }
-  throws(() => new RedisScripts().run(script, { run: failing } as never, source), /allocation failed/)
+  throws(
+    () => new RedisScripts().run(script, { run: failing, format: LATEST_FORMAT } as never, source),
+    /allocation failed/,
+  )
 })
 
 test('a script receives an error that quotes a long argument', () => {

@@ -152,7 +152,7 @@ test('an endless script is aborted, and its client gets the reason', async () =>
   assert.is(await second().ask('exists endless'), ':0')
 })
 
-test('PUBLISH in a script returns the receivers at the replica of its client, for a channel among the keys', async () => {
+test('PUBLISH in a script returns the receivers at the local replica, for a channel among the keys', async () => {
   const subscriptions = [
     [0, 'subscribe c'],
     [0, 'psubscribe c*'],
