@@ -26,4 +26,13 @@ test('the library is known not to connect only beside many connections, while a 
   assert.not(isKnownStarvation(client, [CROWD], true))
 })
 
+test('only the replica of 1,500 pipelines of large HTTP transactions is known to give up its clients', () => {
+  const client = { kind: 'redis', replica: 1, lastError: 'got -LOADING catching up' } as const
+  const crowd = { ...CROWD, port: 'http', size: 1_000_000, connections: 1500, depth: 100 } as const
+  assert.ok(isKnownStarvation(client, [crowd], false))
+  for (const other of [{ replica: 0 }, { connections: 600 }, { depth: 10 }, { size: 200_000 }, { request: 'put' }]) {
+    assert.not(isKnownStarvation(client, [{ ...crowd, ...other }], false))
+  }
+})
+
 test.run()

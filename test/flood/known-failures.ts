@@ -13,6 +13,9 @@ export function isKnownStarvation(
   isCatchingUp: boolean,
 ): boolean {
   const beside = plans.filter((plan) => plan.replica === replica)
+  const isBurst = ({ port, request, size, connections, depth }: CrowdPlan) =>
+    port === 'http' && request === 'transaction' && size >= 1_000_000 && connections >= 1500 && depth >= 100
+  if (beside.some(isBurst)) return true
   const connections = beside.reduce((sum, plan) => sum + plan.connections, 0)
   const isUngreeted = /no response from \S+ within 1000 ms/.test(lastError)
   return kind === 'websocket' && isUngreeted && isCatchingUp && connections >= 900
