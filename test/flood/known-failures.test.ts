@@ -19,11 +19,12 @@ const OTHER_CLIENTS = [{ kind: 'http' }, { kind: '/livez' }, { replica: 0 }, { l
 
 test('the library is known not to connect only beside many connections, while a member catches up', () => {
   const client = { kind: 'websocket', replica: 1, lastError: 'no response from http://a within 1000 ms' } as const
-  const crowds = [CROWD, { ...CROWD, connections: 300 }]
+  const shallow = { ...CROWD, depth: 100 }
+  const crowds = [shallow, { ...shallow, connections: 300 }]
   assert.ok(isKnownStarvation(client, crowds, true))
   for (const other of OTHER_CLIENTS) assert.not(isKnownStarvation({ ...client, ...other }, crowds, true))
   assert.not(isKnownStarvation(client, crowds, false))
-  assert.not(isKnownStarvation(client, [CROWD], true))
+  assert.not(isKnownStarvation(client, [shallow], true))
 })
 
 test('only the replica of 1,500 pipelines of large HTTP transactions is known to give up its clients', () => {
@@ -32,6 +33,15 @@ test('only the replica of 1,500 pipelines of large HTTP transactions is known to
   assert.ok(isKnownStarvation(client, [crowd], false))
   for (const other of [{ replica: 0 }, { connections: 600 }, { depth: 10 }, { size: 200_000 }, { request: 'put' }]) {
     assert.not(isKnownStarvation(client, [{ ...crowd, ...other }], false))
+  }
+})
+
+test('messages of 2,000 transactions are known to starve the writers of their replica, but no health check', () => {
+  const client = { kind: 'http', replica: 1, lastError: 'too many commands are waiting' } as const
+  assert.ok(isKnownStarvation(client, [CROWD], false))
+  assert.not(isKnownStarvation({ ...client, kind: '/livez' }, [CROWD], false))
+  for (const other of [{ replica: 0 }, { connections: 300 }, { depth: 100 }]) {
+    assert.not(isKnownStarvation(client, [{ ...CROWD, ...other }], false))
   }
 })
 

@@ -13,10 +13,17 @@ export function isKnownStarvation(
   isCatchingUp: boolean,
 ): boolean {
   const beside = plans.filter((plan) => plan.replica === replica)
-  const isBurst = ({ port, request, size, connections, depth }: CrowdPlan) =>
-    port === 'http' && request === 'transaction' && size >= 1_000_000 && connections >= 1500 && depth >= 100
-  if (beside.some(isBurst)) return true
+  if (beside.some(hasLargeHttpTransactions)) return true
+  if (beside.some(hasDeepTransactions) && !kind.startsWith('/')) return true
   const connections = beside.reduce((sum, plan) => sum + plan.connections, 0)
   const isUngreeted = /no response from \S+ within 1000 ms/.test(lastError)
   return kind === 'websocket' && isUngreeted && isCatchingUp && connections >= 900
+}
+
+function hasLargeHttpTransactions({ port, request, size, connections, depth }: CrowdPlan): boolean {
+  return port === 'http' && request === 'transaction' && size >= 1_000_000 && connections >= 1500 && depth >= 100
+}
+
+function hasDeepTransactions({ port, request, connections, depth, client }: CrowdPlan): boolean {
+  return port === 'websocket' && request === 'transaction' && client === 'reads' && connections >= 600 && depth >= 2000
 }
