@@ -252,7 +252,7 @@ test('a rate limit is exact across all replicas, and reports when to retry', asy
 test('wrong options are refused', async () => {
   await rejects(db.lock('x', { ttlMs: 999 }), 'bad_command')
   await rejects(db.lock('x', { waitMs: -1 }), 'bad_command')
-  await rejects(db.lock('x'.repeat(2000)), 'too_large')
+  await rejects(db.lock('x'.repeat(9000)), 'too_large')
   await rejects(db.rateLimit('x', { limit: 0, windowMs: 1 }), 'bad_command')
   await rejects(db.rateLimit('x', { limit: 1, windowMs: 0.5 }), 'bad_command')
   await rejects(db.lock('x', { signal: AbortSignal.abort(new Error('enough')) }), ['aborted', /aborted/])

@@ -18,8 +18,9 @@ const SMALL_LIMIT = 128 << 20
 
 const upTo = (count: number) => Array.from({ length: count }, (_, i) => i + 1)
 
+/** Creates a large value by a small command. `SETBIT` would store only one page of it. */
 const bitmap = (client: Client, key: string, bytes: number) =>
-  client.execute(dataCommand('setbit', [key], [`${8 * bytes}`, '1']))
+  client.execute(dataCommand('setrange', [key], [`${bytes}`, '1']))
 
 const failure = ({ outcome, code }: CommandError) => `${outcome} ${code}`
 

@@ -19,7 +19,7 @@ const ROOT = join(import.meta.dirname, '../..')
  */
 const NOT_RUN = [
   /^(sudo|systemctl|journalctl|docker|pm2)/,
-  /^npm (ci --prefix scripts|test|run (check|chaos|mutants|model-check|reference)\b)/,
+  /^npm (ci --prefix scripts|test|run (check|chaos|digests|mutants|model-check|reference)\b)/,
   /npm run bench -- meter$/,
 ]
 

@@ -42,7 +42,7 @@ for (const isOrdered of [false, true]) {
         const calls: Promise<string>[] = []
         let whileNotReady = 0
         for (let i = 0; i < 100; i++) {
-          if (i === 1) void call(dataCommand('setbit', ['b'], ['8000000', '1']))
+          if (i === 1) void call(dataCommand('setrange', ['b'], ['1000000', 'x']))
           if (i % 10 === 5) void call(Uint8Array.of(255))
           if (site.runner.notReady !== null) whileNotReady++
           calls.push(call(incrementCommand('n', 1)))

@@ -2,7 +2,7 @@ import { suite, type Test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Claim, MAX_FRAME_BYTES, type Refusal } from '../../../src/consensus/transport/transport.ts'
 import type { EpaxosError } from '../../../src/core/base/errors.ts'
-import { MIN_CLUSTER_VERSION, OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
+import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { volume } from '../../support/volumes.ts'
 import { becomeTests, dialTests } from './become.ts'
 import { type Fabric, type Member, type Node, numbered, withFabric, withPair } from './fabric.ts'
@@ -215,7 +215,7 @@ function refusalTests(test: Test, newFabric: () => Promise<Fabric>): void {
     }))
 
   const knowing = (id: number, names: Record<string, number>, machine = 0) => ({
-    identity: identityOf(id, 2, { names, known: { ...MIN_CLUSTER_VERSION, machine } }),
+    identity: identityOf(id, 2, { names, known: { ...OWN_CLUSTER_VERSION, machine } }),
   })
   const [add, both, later] = [{ add: 0 }, { add: 0, swap: 0 }, { add: 0, swap: 1 }]
   refusal('a replica whose machine lacks a command is refused', 'commands', knowing(1, add), knowing(0, both))

@@ -52,9 +52,9 @@ test('each command of a group that halts keeps its own profile', async () => {
   const keys = Array.from({ length: 20 }, (_, at) => `bits${at}`)
   const halts = () => ports.replicas.replica(0).metrics().resends.work ?? 0
   const before = halts()
-  await pipeline(...keys.flatMap((key) => [`strlen ${key}`, `setbit ${key} 6000000 1`, `exists ${key} ${key}`]))
+  await pipeline(...keys.flatMap((key) => [`strlen ${key}`, `setrange ${key} 750000 x`, `exists ${key} ${key}`]))
   assert.ok(halts() > before)
-  assert.match(await field('cmdstat_setbit'), /^calls=20,usec=[1-9]/)
+  assert.match(await field('cmdstat_setrange'), /^calls=20,usec=[1-9]/)
   assert.equal([await field('keyspace_hits'), await field('keyspace_misses')], ['40', '20'])
   await client.ask('flushall')
   assert.ok(Number(await field('used_memory_peak')) > 5e6 && Number(await field('used_memory')) < 1e6)
@@ -87,9 +87,9 @@ test('scripts cannot create an unlimited number of error counters', async () => 
 })
 
 test('the slow log names a command that comes near a limit or exceeds it, and no other', async () => {
-  await pipeline('set a 1', 'setbit large 6000000 1', 'get a', 'eval "while true do end" 0', 'get a')
+  await pipeline('set a 1', 'setrange large 750000 x', 'get a', 'eval "while true do end" 0', 'get a')
   const log = await client.ask('slowlog get')
-  assert.match(log, /^\*2 .*eval .*used 600% of --max-command-work-ms.*setbit .*used 7\d% of --max-command-memory/)
+  assert.match(log, /^\*2 .*eval .*used 600% of --max-command-work-ms.*setrange .*used 7\d% of --max-command-memory/)
 })
 
 test('the slow log shortens arguments, keeps the newest entries, and has no password', async () => {

@@ -152,7 +152,7 @@ test('90,000 SETs succeed behind two large SETBITs', () =>
         10,
       )
       const parts = [
-        ...times(2, (at) => [['SETBIT', `bits${at}`, 8_000_000, 1]]),
+        ...times(2, (at) => [['SETRANGE', `bits${at}`, 1_000_000, 'x']]),
         ...times(30, () => times(3000, (key) => ['SET', key % 10, 1])),
       ]
       const { result, roundTrips, journalBytes } = await site.cost(() => send(cluster, connection, parts, 1))

@@ -73,17 +73,17 @@ async function codeOf(call: Promise<unknown>): Promise<string> {
   )
 }
 
-test('a pipeline of 1,000 SETBITs that would add 1 GB gets what fits, and OOM for the rest', () =>
+test('a pipeline of 1,000 SETRANGEs that would add 1 GB gets what fits, and OOM for the rest', () =>
   withCluster(async ({ redis, used, limit }) => {
     await limit(32 * MIB)
     const client = redis(1)
     const before = process.cpuUsage()
-    const replies = await pipeline(client, 1000, (i) => `setbit seen:${i} 8000000 1`)
+    const replies = await pipeline(client, 1000, (i) => `setrange seen:${i} 1000000 x`)
     const { user, system } = process.cpuUsage(before)
     assertWithin((user + system) / 1000 / 3, references(200), 'CPU time per replica')
-    assert.equal(replies, [...new Array(33).fill(':0'), ...new Array(967).fill(OOM)])
+    assert.equal(replies, [...new Array(33).fill(':1000001'), ...new Array(967).fill(OOM)])
     assert.ok(used(1) <= 32 * MIB)
-    assert.is(await redis(2).ask('getbit seen:32 8000000'), ':1')
+    assert.is(await redis(2).ask('getrange seen:32 -1 -1'), '$1 x')
   }))
 
 test('60 producers without a consumer stop at the limit; all replicas restart, and the queue can be drained', () =>
