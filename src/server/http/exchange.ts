@@ -96,6 +96,7 @@ export class HttpConnection {
       disconnect: () => this.#cutOff(),
     })
     this.account.share.hasDeadline = true
+    omitAbortTraces(socket)
     socket.once('close', () => {
       this.closeAfterResponse()
       this.account.close()
@@ -144,7 +145,7 @@ export class HttpConnection {
   take(reply: HttpReply): void {
     // Node retains even an ignored request, until the connection closes.
     reply.hold(headBytes(reply.request))
-    if (this.ended) return
+    if (this.ended) return stopParser(this.#socket)
     this.#readMs = performance.now()
     reply.request.on('error', () => {})
     reply.response.on('error', () => {})
@@ -277,6 +278,20 @@ function headBytes({ url = '', rawHeaders }: IncomingMessage): number {
 function stopParser(socket: Socket): void {
   const { parser } = socket as { parser?: { onIncoming: unknown } | null }
   if (parser) parser.onIncoming = () => -1
+}
+
+/**
+ * When a socket closes, Node aborts each of its parsed requests with an error of its own. Their stack traces take four
+ * fifths of that time, which is seconds when a crowd of pipelines is disconnected.
+ */
+function omitAbortTraces(socket: Socket): void {
+  let limit = 0
+  socket.prependOnceListener('close', () => {
+    limit = Error.stackTraceLimit
+    // Unlike an assignment, this does not throw under `--frozen-intrinsics`.
+    Reflect.set(Error, 'stackTraceLimit', 0)
+  })
+  socket.once('close', () => Reflect.set(Error, 'stackTraceLimit', limit))
 }
 
 function errorBody(code: ErrorCode, message: string): string {

@@ -72,6 +72,41 @@ for (const [kind, start, statuses] of [
   })
 }
 
+test('the requests behind the last response of a connection are not parsed, since Node retains each', async () => {
+  const { budget } = new FakeRequests(0)
+  let parsed = 0
+  let connection: HttpConnection | undefined
+  const server = createServer((request, response) => {
+    parsed++
+    connection ??= new HttpConnection(request.socket, budget, (reply) => reply.hangUp(ErrorCode.busy, 'refused'))
+    connection.take(new HttpReply(request, response, connection, false))
+  }).on('clientError', () => connection?.fail(bad('malformed')))
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const socket = connect((server.address() as AddressInfo).port, '127.0.0.1')
+  socket.write(GET.repeat(REQUESTS))
+  const received = await text(socket)
+  await once(server.close(), 'close')
+  assert.equal([received.match(/(?<=HTTP\/1.1 )\d+/g), parsed], [['429'], 2])
+})
+
+test('the requests of a closed connection are aborted without stack traces, and later errors have them', async () => {
+  const { budget } = new FakeRequests(0)
+  const stacks: (string | undefined)[] = []
+  let connection: HttpConnection | undefined
+  const server = createServer((request, response) => {
+    connection ??= new HttpConnection(request.socket, budget, () => setImmediate(() => request.socket.destroy()))
+    connection.take(new HttpReply(request, response, connection, false))
+    request.on('error', ({ stack }) => stacks.push(stack))
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const socket = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => {})
+  socket.resume().write(GET.repeat(3))
+  await until(() => stacks.length === 3, 'the aborts')
+  await once(server.close(), 'close')
+  assert.equal(stacks, Array(3).fill('Error: aborted'))
+  assert.match(new Error('later').stack ?? '', /\n +at /)
+})
+
 /** Sends requests on a connection that is taken for heavy. Returns its response, and how many requests were served. */
 async function afterWait(request: string, wait: (socket: Socket) => Promise<unknown>): Promise<[string, number]> {
   const { budget } = new FakeRequests(0)
