@@ -26,6 +26,7 @@ import { OUTAGES } from './replica/outages.ts'
 import { PROPOSALS } from './replica/proposals.ts'
 import { REGIONS } from './replica/regions.ts'
 import { RESOURCE_USE } from './replica/resources.ts'
+import { SCHEDULER } from './replica/scheduler.ts'
 import { SHARDS } from './replica/shards.ts'
 import { STATE_TRANSFER } from './replica/state-transfer.ts'
 import { STREAM_RULES } from './replica/streams.ts'
@@ -55,6 +56,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LONG_STRINGS,
   ...COST,
   ...RESOURCE_USE,
+  ...SCHEDULER,
   ...DIVERGENCE,
   ...OUTAGES,
   ...PROPOSALS,
