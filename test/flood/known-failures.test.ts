@@ -31,6 +31,7 @@ test('only the replica of 1,500 pipelines of large HTTP transactions is known to
   const client = { kind: 'redis', replica: 1, lastError: 'got -LOADING catching up' } as const
   const crowd = { ...CROWD, port: 'http', size: 1_000_000, connections: 1500, depth: 100 } as const
   assert.ok(isKnownStarvation(client, [crowd], false))
+  assert.not(isKnownStarvation({ ...client, lastError: 'got y' }, [crowd], false))
   for (const other of [{ replica: 0 }, { connections: 600 }, { depth: 10 }, { size: 200_000 }, { request: 'put' }]) {
     assert.not(isKnownStarvation(client, [{ ...crowd, ...other }], false))
   }
@@ -39,6 +40,7 @@ test('only the replica of 1,500 pipelines of large HTTP transactions is known to
 test('messages of 2,000 transactions are known to starve the writers of their replica, but no health check', () => {
   const client = { kind: 'http', replica: 1, lastError: 'too many commands are waiting' } as const
   assert.ok(isKnownStarvation(client, [CROWD], false))
+  assert.not(isKnownStarvation({ ...client, lastError: 'got y' }, [CROWD], false))
   assert.not(isKnownStarvation({ ...client, kind: '/livez' }, [CROWD], false))
   for (const other of [{ replica: 0 }, { connections: 300 }, { depth: 100 }]) {
     assert.not(isKnownStarvation(client, [{ ...CROWD, ...other }], false))

@@ -2,6 +2,10 @@
 import type { CrowdPlan } from './crowd.ts'
 import type { SmallClient } from './small-clients.ts'
 
+/** The errors at a replica that has given up its clients or stalls, and at one whose queue of writes is full. */
+const LAGS = /catching up|aborted|no reply|no response/
+const QUEUE_IS_FULL = /too many commands|timed out|still unknown|no response/
+
 /**
  * Returns whether these crowds are known to starve this client, with the error that it got.
  *
@@ -13,8 +17,8 @@ export function isKnownStarvation(
   isCatchingUp: boolean,
 ): boolean {
   const beside = plans.filter((plan) => plan.replica === replica)
-  if (beside.some(hasLargeHttpTransactions)) return true
-  if (beside.some(hasDeepTransactions) && !kind.startsWith('/')) return true
+  if (beside.some(hasLargeHttpTransactions) && LAGS.test(lastError)) return true
+  if (beside.some(hasDeepTransactions) && !kind.startsWith('/') && QUEUE_IS_FULL.test(lastError)) return true
   const connections = beside.reduce((sum, plan) => sum + plan.connections, 0)
   const isUngreeted = /no response from \S+ within 1000 ms/.test(lastError)
   return kind === 'websocket' && isUngreeted && isCatchingUp && connections >= 900
