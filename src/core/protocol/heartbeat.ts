@@ -5,7 +5,7 @@ import { floorToAnnounce, raiseFloor } from './floor.ts'
 import type { Row } from './instance.ts'
 import { askForLost } from './liveness.ts'
 import { type Heartbeat, MessageType, Refuses } from './messages.ts'
-import type { Peer } from './peers.ts'
+import { type Peer, WIDE_AREA_MS } from './peers.ts'
 import { applyClaims, isHeartbeatInRange, reachOf } from './ranges.ts'
 import { probePeer } from './reads.ts'
 import { OUTAGE_MS, OUTAGE_SILENCE_MS } from './timing.ts'
@@ -121,12 +121,13 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   }
   peer.suspicionTimeout.decay()
   applyClaims(context)
-  alignHeartbeat(context)
+  if (peer.distanceMs < (context.options.wideAreaMs ?? WIDE_AREA_MS)) alignHeartbeat(context)
 }
 
 /**
  * Sends a heartbeat early if one has just arrived and this replica's is due soon, because aligned heartbeats wake idle
  * replicas less often. Heartbeats stay at least `heartbeatMs` apart, or replicas would trigger each other endlessly.
+ * Distant replicas would do so anyway, since a heartbeat that one triggers returns to it later than that.
  */
 function alignHeartbeat(context: Context): void {
   const { heartbeatMs, idleHeartbeatMs } = context.timing

@@ -12,6 +12,7 @@ import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/m
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 import { identityOf } from '../../transport/observer.ts'
+import { withPausableCluster } from '../pausable-cluster.ts'
 
 const test = suite('an idle replica')
 
@@ -81,6 +82,29 @@ test('sleeps until something is due, suspects a silent peer as early as under lo
   assert.ok(tookMs > suspectMs - idleHeartbeatMs && tookMs <= suspectMs + HOP_MS + 2, `suspected after ${tookMs} ms`)
   for (const process of processes) process.resume()
   await Promise.all([...members.map((member) => member.close()), wait(1000)])
+})
+
+test('sends five heartbeats a second to each peer, also across regions', async () => {
+  const sites = [[], [70], [152, 205], [66, 120, 98], [63, 130, 108, 22]]
+  const roundTripMs = sites.map((_, a) => sites.map((_, b) => sites[Math.max(a, b)]?.[Math.min(a, b)] ?? 0))
+  let frames = 0
+  const fate = (from: number, to: number) => {
+    frames++
+    return [(roundTripMs[from]?.[to] as number) / 2]
+  }
+  await withPausableCluster(
+    () => new KeyValueMachine(),
+    60_000,
+    async ({ wait }) => {
+      await wait(3000)
+      frames = 0
+      await wait(4000)
+      const perSecond = frames / 4 / (sites.length * (sites.length - 1))
+      // Two more frames a second compare the clocks.
+      assert.ok(perSecond > 6.5 && perSecond < 7.5, `${perSecond} frames a second on each link`)
+    },
+    { roundTripMs, links: { fate } },
+  )
 })
 
 test.run()
