@@ -111,7 +111,8 @@ export async function warmUp(
       const storage = hasSpace ? { data: join(directory, `${id}`) } : ({ durability: 'memory' } as const)
       const replica = await Replica.create({ ...options, ...storage, id, peers, machine: new KeyValueStore() })
       replicas.push(replica)
-      servers.push(await serveClients(replica, { host: HOST, port: firstPort + REPLICAS + id, secret }))
+      const port = firstPort + REPLICAS + id
+      servers.push(await serveClients(replica, { host: HOST, port, secret, isPrepared: () => false }))
       if (hasRedis) redisServers.push(await serveRedis(replica, { host: HOST, port: 0, secret }))
     }
     const runLoad = async () => {

@@ -3,18 +3,25 @@ import { METRICS, type MetricDefinition } from './definitions.ts'
 import { BOUNDS_MS, DurationHistogram } from './durations.ts'
 import type { AllMetrics } from './metrics.ts'
 
-/**
- * Process metrics: CPU, memory, event loop, garbage collection. Collection starts with the first scrape, because it
- * wakes the process a hundred times per second.
- */
-let processRegistry: Registry | null = null
+/** How often the delay of the event loop is sampled. A timer for that wakes the process, and cannot be stopped. */
+const SAMPLE_MS = 10
+const NEVER_MS = 2 ** 31 - 1
+
+/** Process metrics: CPU, memory, event loop, garbage collection. Each registry is created by its first scrape. */
+let sampled: Registry | undefined
+let unsampled: Registry | undefined
 
 /**
  * Renders the metrics of a replica and its process in the Prometheus text format.
  *
  * @param info the labels of `epaxos_info`
+ * @param isWarmingUp the scrape does not start to sample the event loop, since a warm-up scrapes itself
  */
-export async function prometheusText(info: Readonly<Record<string, string>>, metrics: AllMetrics): Promise<string> {
+export async function prometheusText(
+  info: Readonly<Record<string, string>>,
+  metrics: AllMetrics,
+  isWarmingUp = false,
+): Promise<string> {
   const families = new Map<string, string[]>()
   const show = (definition: MetricDefinition, value: AllMetrics[keyof AllMetrics], scale = 1) => {
     const { name, kind, help } = definition
@@ -28,15 +35,21 @@ export async function prometheusText(info: Readonly<Record<string, string>>, met
   for (const [key, definition] of Object.entries(METRICS)) {
     show(definition, metrics[key as keyof AllMetrics], key.endsWith('Ms') ? 1e-3 : 1)
   }
-  processRegistry ??= createProcessRegistry()
+  if (!isWarmingUp) sampled ??= createProcessRegistry(SAMPLE_MS)
+  const registry = sampled ?? unsampledRegistry()
   // Two back-to-back scrapes leave no event loop samples to average, which yields NaN.
-  const process = (await processRegistry.metrics()).replaceAll(/^\S+ NaN\n/gim, '')
+  const process = (await registry.metrics()).replaceAll(/^\S+ NaN\n/gim, '')
   return [...[...families.values()].map((lines) => lines.join('\n')), process].join('\n\n')
 }
 
-function createProcessRegistry(): Registry {
+function unsampledRegistry(): Registry {
+  unsampled ??= createProcessRegistry(NEVER_MS)
+  return unsampled
+}
+
+function createProcessRegistry(sampleMs: number): Registry {
   const register = new Registry()
-  collectDefaultMetrics({ register })
+  collectDefaultMetrics({ register, eventLoopMonitoringPrecision: sampleMs })
   // These are gauges, but are named like counters.
   for (const what of ['handles', 'requests', 'resources']) register.removeSingleMetric(`nodejs_active_${what}_total`)
   return register

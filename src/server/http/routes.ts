@@ -210,7 +210,7 @@ export class Routes {
       const { id, cluster, version, format, durability, engine, server } = this.#replica.quickStatus()
       const info = { id: String(id ?? ''), cluster, version, format: String(format), durability, engine, server }
       const metrics = { ...this.#replica.metrics(), ...this.#port.metrics() }
-      reply.send(ContentType.metrics, await prometheusText(info, metrics))
+      reply.send(ContentType.metrics, await prometheusText(info, metrics, !this.#port.isPrepared()))
     } catch (error) {
       reply.refuse(ErrorCode.resources, `failed to collect metrics: ${(error as Error).message}`)
     }

@@ -84,7 +84,10 @@ export interface ServeOptions {
   /** The entries `FIRST-LAST=HOST:PORT` of all shards, as for `--redis-shards` (docs/shards.md). None by default. */
   readonly shards?: readonly string[]
   readonly logger?: Logger
-  /** While this returns false, `/readyz` responds with 503, but client requests are still served. */
+  /**
+   * While this returns false, `/readyz` responds with 503, and a scrape does not start the sampling of the event loop.
+   * Client requests are still served.
+   */
   readonly isPrepared?: () => boolean
 }
 

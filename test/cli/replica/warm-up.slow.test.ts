@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import { existsSync } from 'node:fs'
 import { mkdir } from 'node:fs/promises'
@@ -113,6 +114,29 @@ test('a backup that a busy replica refuses is requested again, and the trace fol
     unsubscribe('http.client.response.finish', onResponse)
   }
   assert.equal(paths, ['/backup', '/backup', '/events'])
+})
+
+test('its scrape does not start the timer that samples the event loop, but a later scrape does', () => {
+  const src = new URL('../../../src/', import.meta.url).href
+  const code = `
+    const hooks = process.getBuiltinModule('node:perf_hooks')
+    const { monitorEventLoopDelay } = hooks
+    const finished = new AbortController()
+    hooks.monitorEventLoopDelay = (options) => {
+      console.log(options.resolution < 1000 ? 'sampled' : 'not sampled')
+      finished.abort()
+      return monitorEventLoopDelay(options)
+    }
+    const { warmUp } = await import('${src}cli/replica/warm-up.ts')
+    const { KeyValueStore, Replica, serveClients } = await import('${src}index.ts')
+    const options = { id: 0, peers: [process.argv[1]], durability: 'memory', machine: new KeyValueStore() }
+    await warmUp(options, 60_000, finished)
+    const { port } = await serveClients(await Replica.create(options), { host: '127.0.0.1', port: 0 })
+    await fetch(\`http://127.0.0.1:\${port}/metrics\`)
+    process.exit()`
+  const args = [...process.execArgv, '--input-type=module', '--eval', code, '127.0.0.1:1']
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 120_000 })
+  assert.equal([stderr, stdout], ['', 'not sampled\nsampled\n'])
 })
 
 test('it ends after enough writes, without a time limit', async () => {
