@@ -21,6 +21,8 @@ COPY --from=system / /
 COPY --from=package /opt/epaxos /opt/epaxos
 RUN mkdir /data && chown node:node /data && ln -s /opt/epaxos/dist/cli/main.js /usr/local/bin/epaxos
 ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+# One malloc arena for all threads saves about 20 MB.
+ENV MALLOC_ARENA_MAX=1
 # The replica listens on all interfaces, because the IP address of a running container can change.
 ENV EPAXOS_DATA=/data EPAXOS_LISTEN=0.0.0.0:7100 EPAXOS_CLIENT=0.0.0.0:7000 EPAXOS_URL=http://127.0.0.1:7000
 USER node

@@ -230,13 +230,16 @@ export function quoted(words: readonly string[]): string {
   return words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)).join(' ')
 }
 
-/** Huge pages speed up lookups in a large keyspace. C libraries other than glibc ignore this variable. */
-const LARGE_PAGES = { GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1' }
+/**
+ * Huge pages speed up lookups in a large keyspace, and the arenas of other threads would hold about 20 MB that are
+ * nearly all free. C libraries other than glibc ignore these variables.
+ */
+const MALLOC = { GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1', MALLOC_ARENA_MAX: '1' }
 
 /** The environment of the replicas: their command lines hold all settings, except the secret. */
 export function childEnvironment(secret: string | undefined): Environment {
   const rest = Object.entries(process.env).filter(([name]) => !name.startsWith('EPAXOS_'))
-  return { ...LARGE_PAGES, ...Object.fromEntries(rest), ...defined({ EPAXOS_SECRET: secret }) }
+  return { ...MALLOC, ...Object.fromEntries(rest), ...defined({ EPAXOS_SECRET: secret }) }
 }
 
 const POLL_MS = 50

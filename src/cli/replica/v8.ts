@@ -1,5 +1,5 @@
 import { PerformanceObserver } from 'node:perf_hooks'
-import { getHeapStatistics, setFlagsFromString } from 'node:v8'
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { NODE_MAJOR } from '../../consensus/node/identity/runtimes.ts'
 
@@ -30,6 +30,12 @@ const EARLY_MINOR_GC = '--scavenger-max-new-space-capacity-mb=8'
 const NO_REDUCER = '--memory-reducer-gc-count=0'
 const STARTUP_MS = 7000
 
+/**
+ * The young generation consists of two semi-spaces, which V8 doubles under load: on Node.js 24 up to 64 MiB each.
+ * Without the memory reducer, the process keeps those pages. Half of this size doubles the 99.9th percentile latency.
+ */
+const MAX_SEMI_SPACE_BYTES = 16 << 20
+
 /** In place of the reducer, a collection is forced when the data has shrunk to half its peak, and by this much. */
 const FREED_BYTES = 64 << 20
 
@@ -41,20 +47,22 @@ const CHECK_INTERVAL_MS = 10_000
 
 /**
  * Sets up V8's garbage collector for the process of a replica. How much a large heap may grow stays V8's own decision.
+ * A flag that the process was started with keeps its value.
  *
  * @param dataBytes returns the memory that the data takes
  */
 export function tuneV8(dataBytes: () => number, checkIntervalMs = CHECK_INTERVAL_MS): void {
   if (!TESTED_MAJORS.includes(NODE_MAJOR)) return
-  setFlagsFromString(KEEP_BYTECODE)
-  if (NODE_MAJOR > 20 && performance.now() < STARTUP_MS) setFlagsFromString(NO_REDUCER)
-  if (NODE_MAJOR === 24) setFlagsFromString(EARLY_MINOR_GC)
+  setDefault(KEEP_BYTECODE)
+  if (NODE_MAJOR > 20 && performance.now() < STARTUP_MS) setDefault(NO_REDUCER)
+  if (NODE_MAJOR === 24) setDefault(EARLY_MINOR_GC)
+  if (!isGiven('semi-space')) limitYoungGeneration()
   // The first detached buffer discards all code that uses typed arrays. The engine detaches one whenever it grows.
   const detached = new ArrayBuffer(1)
   structuredClone(detached, { transfer: [detached] })
   let peakBytes = 0
   const check = () => {
-    setFlagsFromString(`--heap-growing-percent=${growth(getHeapStatistics().used_heap_size)}`)
+    setDefault(`--heap-growing-percent=${growth(getHeapStatistics().used_heap_size)}`)
     const bytes = dataBytes()
     peakBytes = Math.max(peakBytes, bytes)
     if (peakBytes - bytes < Math.max(bytes, FREED_BYTES)) return
@@ -64,6 +72,32 @@ export function tuneV8(dataBytes: () => number, checkIntervalMs = CHECK_INTERVAL
   }
   check()
   setInterval(check, checkIntervalMs).unref()
+}
+
+/** Whether this word is part of the options of Node.js, in which V8 treats `_` as `-`. */
+function isGiven(word: string): boolean {
+  return [...process.execArgv, process.env.NODE_OPTIONS].join(' ').replaceAll('_', '-').includes(word)
+}
+
+function setDefault(flag: string): void {
+  if (!isGiven(flag.replace(/^--(no-)?|=.*/g, ''))) setFlagsFromString(flag)
+}
+
+/**
+ * V8 reads `--max-semi-space-size` only at startup, but the growth factor whenever it grows the young generation. That
+ * happens during a collection, and so does shrinking, after which it may grow again.
+ */
+function limitYoungGeneration(): void {
+  let factor = 2
+  const check = () => {
+    const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space')
+    const bytes = young === undefined ? 0 : young.space_used_size + young.space_available_size
+    const wanted = 2 * bytes > MAX_SEMI_SPACE_BYTES ? 1 : 2
+    if (wanted !== factor) setFlagsFromString(`--semi-space-growth-factor=${wanted}`)
+    factor = wanted
+  }
+  check()
+  new PerformanceObserver(check).observe({ entryTypes: ['gc'] })
 }
 
 /** Garbage is collected at once if the heap and the arrays take more than this share of the memory. */

@@ -70,6 +70,34 @@ test('short-lived arrays are freed early by minor GCs, however much data there i
   if (Number.parseInt(process.versions.node, 10) <= 24) assert.ok(Number(stdout) >= 15, `${stdout} minor GCs`)
 })
 
+test('the young generation grows to 32 MiB and no further, unless the operator has set its size', () => {
+  const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
+  const code = `
+    const { tuneV8 } = await import(${JSON.stringify(file)})
+    const { getHeapSpaceStatistics } = await import('node:v8')
+    tuneV8(() => 0)
+    const survivors = new Array(1000)
+    let mib = 0
+    for (let i = 0; i < 20_000; i++) {
+      survivors[i % survivors.length] = new Array(1000).fill(i)
+      if (i % 20 !== 0) continue
+      await new Promise(setImmediate)
+      const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space')
+      mib = Math.max(mib, Math.round(young.space_size / 2 ** 20))
+    }
+    console.log(mib)`
+  const youngMib = (flags: string[], options = '') => {
+    const args = [...process.execArgv, '--no-allocation-site-pretenuring', ...flags, '--input-type=module', '--eval', code]
+    const env = { ...process.env, NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} ${options}` }
+    const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000, env })
+    assert.is(stderr, '')
+    return Number(stdout)
+  }
+  // V8 derives its own limit for the young generation from the size of the heap.
+  const [limited, given] = [youngMib(['--max-heap-size=8192']), youngMib([], '--max-semi-space-size=32')]
+  assert.ok(limited > 16 && limited <= 32 && given > 48, `${limited} and ${given} MiB`)
+})
+
 test('dead arrays are collected before they fill the memory, even if minor GCs have promoted them', () => {
   const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
   const code = `
