@@ -1,4 +1,4 @@
-/** How a replica divides its memory. `docs/memory.md` explains the sum. */
+/** How a replica divides its memory. `docs/internals/consensus/sizing.md` explains the sum. */
 import { totalmem } from 'node:os'
 import { cgroupMemoryLimit } from './cgroups.ts'
 
