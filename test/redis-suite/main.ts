@@ -1,6 +1,7 @@
 /**
  * Runs the test suite of Redis against one replica of a three-replica cluster, and prints the counts for the table in
- * docs/redis.md. It needs Debian 12 (`apt-get` fetches the suite into `build/`) and `tclsh`, and is not part of CI.
+ * docs/redis-differences.md. It needs Debian 12 (`apt-get` fetches the suite into `build/`) and `tclsh`, and is not
+ * part of CI.
  *
  *     npm run redis-suite -- [--program MAIN.JS] [--replicas N] [--save FILE] [--against FILE] [WORD…]
  *

@@ -47,7 +47,7 @@ test('every command has a call that succeeds, and those that may cost more do', 
   }))
 
 test('the docs list the commands that cost more', () => {
-  const page = readFileSync(join(import.meta.dirname, '../../../docs/redis.md'), 'utf8')
+  const page = readFileSync(join(import.meta.dirname, '../../../docs/redis-differences.md'), 'utf8')
   const [table = ''] = /^\| Commands that run alone.*?\n\n/ms.exec(page) ?? []
   const isListed = (name: string) =>
     [name.replace('|', ' '), name.replace(/\|.*/, '')].some((text) => table.includes(`\`${text.toUpperCase()}\``))

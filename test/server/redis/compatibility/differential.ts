@@ -91,7 +91,7 @@ export class Differential {
     return pairs.find((pair) => pair.ours !== pair.theirs) ?? null
   }
 
-  /** The deliberate differences of docs/redis.md: here `WATCH` follows whether the key has changed, and there not. */
+  /** See docs/redis-differences.md: in epaxos, `WATCH` follows whether the key has changed, and in Redis not. */
   #differsForWatch([name]: Command, watched: string, reply: string): boolean {
     if (name === 'bitfield') return /^(\$-1|_)\r$/m.test(reply)
     if (name === 'hsetex' || name === 'msetex') return this.#ask(['type', watched]) === '+none\r\n'
@@ -129,7 +129,7 @@ function pairOf(what: string, [name = '']: Command, ours: string, theirs: string
   return { what, ours: comparable(name, ours), theirs: comparable(name, theirs) }
 }
 
-/** Removes from a reply what may differ (docs/redis.md), and puts it on one line. */
+/** Removes from a reply what may differ (docs/redis-differences.md), and puts it on one line. */
 function comparable(name: string, reply: string): string {
   const parts = UNORDERED[name]
   let text = reply

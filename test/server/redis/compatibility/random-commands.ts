@@ -317,7 +317,8 @@ export function randomCommand(random: Random, mix: readonly string[] = NAMES): s
 
 /**
  * Whether the command is a float increment whose sum Redis may round, while the store adds decimals exactly
- * (docs/redis.md). The increments above are multiples of 0.5, but other commands can leave any number in the key.
+ * (docs/redis-differences.md). The increments above are multiples of 0.5, but other commands can leave any number in
+ * the key.
  *
  * @param ask returns the reply to a read, in RESP2
  */

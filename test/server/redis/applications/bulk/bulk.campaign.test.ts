@@ -8,7 +8,7 @@ import { applicationsIn, runApplication } from '../programs.ts'
 
 const test = suite('queue libraries with many jobs and with large ones')
 
-/** The number of jobs in each state. docs/redis.md reports a run with `EPAXOS_JOBS=10000`, which takes minutes. */
+/** The number of jobs in each state. A run with `EPAXOS_JOBS=10000` takes minutes, and needs `--timeout 3600`. */
 const JOBS = Number(process.env.EPAXOS_JOBS ?? 30)
 const SELECTED = applicationsIn(import.meta.dirname)
 
