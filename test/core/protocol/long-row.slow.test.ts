@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 
-/** The title has the number of the scenario in test/README.md. */
+/** The title has the number of the scenario in test/scenarios.md. */
 const test = suite('a long row')
 const scenario = scenariosOf(test)
 

@@ -9,7 +9,7 @@ import { reduced } from '../../support/volumes.ts'
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 
-/** Disks that hang, links that break, and replicas that are down; the numbers are those of test/README.md. */
+/** Disks that hang, links that break, and replicas that are down; the numbers are those of test/scenarios.md. */
 const test = suite('outages')
 const scenario = scenariosOf(test)
 

@@ -5,7 +5,7 @@ import { type EngineMaker, engineMakers } from '../../support/clusters/engine-ma
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 
-/** Scenarios of test/README.md in which recoveries find out what was decided; their numbers are those of the README. */
+/** Scenarios in which recoveries find out what was decided; their numbers are those of test/scenarios.md. */
 const test = suite('recovery')
 const scenario = scenariosOf(test)
 

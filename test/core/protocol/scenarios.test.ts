@@ -10,7 +10,7 @@ import { Observer } from './explore/observer.ts'
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 
-/** Scenarios of test/README.md about order, repetition, round trips and size; their numbers are those of the README. */
+/** Scenarios about order, repetition, round trips and size; their numbers are those of test/scenarios.md. */
 const test = suite('scenarios')
 const scenario = scenariosOf(test)
 

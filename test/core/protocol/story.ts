@@ -9,7 +9,7 @@ type Filter = Parameters<Cluster['find']>[0]
 
 /**
  * A cluster whose every message is delivered, held or lost by name: the step-by-step runs of protocol.md and
- * test/README.md.
+ * test/scenarios.md.
  */
 export class Story {
   readonly cluster: Cluster

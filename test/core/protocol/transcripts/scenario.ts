@@ -11,7 +11,7 @@ const MAX_CHANGED_LINES = 12
 type Play = (maker: EngineMaker, transcript: Transcript) => void
 
 /**
- * Returns a function that adds a numbered scenario of test/README.md to the suite. On each engine, the scenario must
+ * Returns a function that adds a numbered scenario of test/scenarios.md to the suite. On each engine, the scenario must
  * pass its own assertions, and record the transcript that is committed in this folder.
  */
 export function scenariosOf(test: (title: string, run: () => void) => void, mode = MODE) {
