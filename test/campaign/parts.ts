@@ -123,7 +123,7 @@ export const PARTS: readonly Part[] = [
   },
   {
     name: 'failover',
-    summary: 'the recipes of docs/failover.md, with real clients and workers under eight events, beside Redis',
+    summary: 'the recipes of docs/failover.md, with real clients and workers under nine events, beside Redis',
     steps: [{ program: 'test/failover/main.ts', args: [] }],
   },
   {
