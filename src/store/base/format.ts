@@ -36,5 +36,5 @@ export function formatOf(number: number): Format {
 /** It accepts every command of an earlier format, so it serves code that only parses commands. */
 export const LATEST_FORMAT: Format = formatOf(FORMAT_VERSION)
 
-/** What it accepts is valid in every cluster. */
-export const OLDEST_FORMAT: Format = formatOf(OLDEST_MEMBER_FORMAT)
+/** The oldest format of a cluster that this binary can join. What it accepts is valid in every cluster. */
+export const BASELINE_FORMAT: Format = formatOf(OLDEST_MEMBER_FORMAT)
