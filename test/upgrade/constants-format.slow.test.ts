@@ -35,6 +35,10 @@ const EXEMPT = new RegExp(
 const RENAMED: Readonly<Record<string, string>> = {
   'commands.ts MAX_KEY_BYTES': 'Format.maxKeyBytes',
   'bit-fields.ts MAX_BYTES': 'Format.maxStringBytes',
+  'introspection.ts FEW.hash': 'members.ts MAX_COMPACT_ENTRIES.hash',
+  'introspection.ts FEW.set': 'members.ts MAX_COMPACT_ENTRIES.set',
+  'introspection.ts FEW.zset': 'members.ts MAX_COMPACT_ENTRIES.zset',
+  'introspection.ts SHORT_BYTES': 'members.ts MAX_COMPACT_BYTES',
 }
 
 test('have the pinned values in each format', async () => {

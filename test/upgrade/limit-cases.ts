@@ -164,6 +164,18 @@ function* longStringsOfOpcodes(): Iterable<Uint8Array> {
   }
 }
 
+/** `SORT` looks up a paged string at and above the limit for an element. */
+function* sortedStrings(): Iterable<Words> {
+  yield ['rpush', 'list', 's']
+  for (const length of [MIB, MIB + 1]) {
+    yield* [
+      ['setbit', 's', 8 * length - 1, 1],
+      ['sort', 'list', 'by', 'nosort', 'get', '*', 'store', 'copy'],
+      ['sort', 'list', 'by', '*'],
+    ]
+  }
+}
+
 function* bitRanges(): Iterable<Words> {
   const offsets = [-100, -9, -2, -1, 0, 1]
   for (const value of ['a', '\xff\x00\x0f']) {
@@ -230,5 +242,6 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   ...inEachWay('BITPOS', bitRanges),
   ...inEachWay('ZSCAN', sortedScans),
   ...inEachWay('long strings', longStrings),
+  ...inEachWay('SORT', sortedStrings),
   'long strings, in opcodes and JSON commands': longStringsOfOpcodes,
 }

@@ -6,6 +6,9 @@ const VISIT_WORK = 100
 const WRITE_WORK = 500
 /** The cost of comparing, copying or hashing one byte, in ns. */
 const BYTE_WORK = 1
+/** The cost of each byte of a key beyond the first KiB, in all the comparisons of a change of the indexes, in ns. */
+const INDEX_BYTE_WORK = 20
+const SHORT_KEY_BYTES = 1024
 /** The memory of one undo log entry, without the bytes that it holds. */
 const UNDO_BYTES = 64
 
@@ -78,6 +81,14 @@ class Meter {
     this.reserve(UNDO_BYTES + bytes)
   }
 
+  /**
+   * Charges for the searches in the sorted indexes (of keys, and of the timers of hashes) when a key of this length
+   * gets another record. Only some replicas have the first, so the charge assumes long common prefixes in both.
+   */
+  reindex(keyBytes: number): void {
+    if (keyBytes > SHORT_KEY_BYTES) this.spend(INDEX_BYTE_WORK * (keyBytes - SHORT_KEY_BYTES))
+  }
+
   /** Charges for allocating and filling transient memory. Call it before the allocation. */
   reserve(bytes: number): void {
     this.memory += bytes
@@ -114,6 +125,11 @@ class Meter {
    */
   willGrow(bytes: number): void {
     if (this.#isSingle) this.check('growth', bytes)
+  }
+
+  /** Like {@link willGrow}, for the size of the reply. The reply to a call of a script has no such limit. */
+  willReply(bytes: number): void {
+    if (this.#isSingle) this.check('reply', bytes)
   }
 
   /** Runs code that uses the primitives for something that differs between replicas, such as notifying listeners. */

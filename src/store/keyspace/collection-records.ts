@@ -64,6 +64,7 @@ export class CollectionRecords {
     // The undo log does not retain all the records that a small collection goes through.
     if (this.#changes.creatorOf(present) !== null) meter.visit(length)
     else meter.write(end - start + length)
+    meter.reindex(end - start)
     hashKey(bytes, start, end)
     const latestMs = expiresAt === 0 ? 0 : Math.max(stampMs, records.stamp(present))
     const shareLo = collectionShare(hashed.lo, sumLo(value, valueStart), expiresAt, latestMs)

@@ -182,6 +182,7 @@ export class Keyspace implements KeyedHashing {
     const length = valueEnd - valueStart
     const isLogged = this.undo.isOpen
     meter.write(end - start + length)
+    meter.reindex(end - start)
     hashKey(bytes, start, end)
     const { lo, hi } = hashed
     hashKey(value, valueStart, valueEnd)
@@ -271,6 +272,7 @@ export class Keyspace implements KeyedHashing {
 
   #take(bytes: Uint8Array, start: number, end: number, isNotified: boolean): boolean {
     meter.write(end - start)
+    meter.reindex(end - start)
     const hash = keyedHash(this.hashKey, bytes, start, end)
     const bucket = this.#bucketOf(hash, bytes, start, end)
     if (bucket < 0) return false

@@ -17,6 +17,7 @@ import { pageCommand, readPage } from '../../../src/store/encoding/queries.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
 import { LocalClient } from '../../server/redis/local-client.ts'
 import { throws } from '../../support/throws.ts'
+import { script } from '../../upgrade/limit-cases.ts'
 
 const test = suite('paged strings')
 
@@ -97,7 +98,7 @@ test('only the pages that are not all zeros count as data', () => {
 
 test('commands on a huge sparse string skip its absent pages, or are refused within their limits', () => {
   const client = new LocalClient()
-  client.say(`setbit k ${LAST_BIT} 1; setbit k 7 1; set short abc; rpush list k`)
+  client.say(`setbit k ${LAST_BIT} 1; setbit k 7 1; set short abc`)
   const run = (name: string, keys: string[], ...args: string[]) => apply(client, dataCommand(name, keys, args))
   const cheap = [
     [run('bitcount', ['k']), ':2'],
@@ -119,17 +120,40 @@ test('commands on a huge sparse string skip its absent pages, or are refused wit
   assert.is(apply(client, statCommand('k', { value: true })).excess?.resource, 'reply')
   const small = { ...DEFAULTS, work: 1e7 }
   for (const command of [
-    dataCommand('getdel', ['k']),
-    dataCommand('mget', ['short', 'k']),
-    dataCommand('getrange', ['k'], ['0', '-1']),
     dataCommand('bitop', ['inverse', 'k'], ['NOT']),
     dataCommand('pfadd', ['k'], ['element']),
     dataCommand('lcs', ['k', 'short']),
-    dataCommand('sort_ro', ['list'], ['BY', 'nosort', 'GET', '*'], 3, true),
   ]) {
     assert.ok(apply(client, command, small).excess !== null, client.store.describe(command, 0, command.length).name)
   }
   assert.is(client.store.stateHash(), hash)
+})
+
+test('a command whose reply would be too large names that limit, and builds no copy of the string', () => {
+  const client = new LocalClient()
+  client.say(`setbit k ${LAST_BIT} 1; set short abc`)
+  for (const command of [
+    dataCommand('getdel', ['k']),
+    dataCommand('mget', ['short', 'k']),
+    dataCommand('getrange', ['k'], ['0', '-1']),
+    dataCommand('getrange', ['k'], ['0', String(40 * MIB)]),
+  ]) {
+    assert.is(apply(client, command).excess?.resource, 'reply')
+    assert.ok(meter.peakMemory < 10_000, `${meter.peakMemory} bytes`)
+  }
+  // The reply to a call of a script is not the reply of the command.
+  const inner = script("return #redis.call('getrange', KEYS[1], 0, 999)", ['k'], [])
+  assert.is(apply(client, inner, { ...DEFAULTS, reply: 100 }).excess, null)
+})
+
+test('SORT refuses a string above 1 MiB, which it would otherwise store as an element of a list', () => {
+  const client = withPages('1'.repeat(MIB))
+  assert.is(client.say('rpush list k; sort list by nosort get * store copy'), ':1')
+  client.say('append k 1; del copy')
+  for (const options of ['by nosort get * store copy', 'by nosort get *', 'by *', 'by * alpha']) {
+    assert.is(client.say(`sort list ${options}`), `-ERR value too large for SORT: must be at most ${MIB} bytes`)
+  }
+  assert.equal([client.say('exists copy'), client.say('sort list by nosort get *->field')], [':0', '*1 $-1'])
 })
 
 test('BITOP holds one page of its sources at a time, and the tail of a string is not taken for all of it', () => {

@@ -4,6 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { latin1 } from '../../../src/core/base/bytes.ts'
+import { meter } from '../../../src/store/base/meter.ts'
 import { addDecimals, INFINITE } from '../../../src/store/commands/handler/counters.ts'
 import {
   isFailure,
@@ -341,6 +342,29 @@ test('the flush that the Redis port tries first declines if it would have to vis
   apply(store, deleteCommand('k0'))
   assert.is(run(store, dataCommand('tryflushdb', [])), '0 :1\r\n')
   assert.is(store.size, 1)
+})
+
+test('the flush that declines because the keys are long is charged for weighing them', () => {
+  const store = new KeyValueMachine()
+  const count = 2600
+  for (let i = 0; i < count; i++) apply(store, putCommand(`${i}`.padEnd(8192, 'k'), ''))
+  apply(store, putCommand(Uint8Array.of(0xff, 1, 2), ''))
+  assert.is(run(store, dataCommand('tryflushdb', [])), '0 :0\r\n')
+  assert.ok(meter.work > 10 * count, `${meter.work} ns`)
+})
+
+test('each write of a long key is charged for the comparisons in the sorted indexes', () => {
+  const store = new KeyValueMachine()
+  const key = 'k'.repeat(8192)
+  const addField = (name: string) => dataCommand('hset', [key], [name, ''])
+  const workOf = (command: Uint8Array) => {
+    apply(store, command)
+    return meter.work
+  }
+  const works = [putCommand(key, ''), deleteCommand(key), addField('a')].map(workOf)
+  // The second change of a small collection is charged in another way.
+  works.push(workOf(sequenceCommand([addField('b'), addField('c')])) - workOf(sequenceCommand([addField('d')])))
+  for (const work of works) assert.ok(work > 16 * key.length, works.join())
 })
 
 test('keys that were prefetched before a clear are looked up again', () => {

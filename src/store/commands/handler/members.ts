@@ -11,6 +11,10 @@ export const HASH_BYTES = 4
 /** Cursors are below this. */
 const END = 2 ** 32
 
+/** Redis uses its compact encodings up to this many entries, each of at most {@link MAX_COMPACT_BYTES}. */
+export const MAX_COMPACT_ENTRIES = { hash: 512, set: 512, zset: 128 } as const
+export const MAX_COMPACT_BYTES = 64
+
 let hashKey = NO_HASH_KEY
 
 /** Selects the hash key for {@link memberKey}. Stores share a thread, so each calls this before it accesses members. */

@@ -30,11 +30,18 @@ export function valueAt(context: CommandContext, { bytes, entry }: FoundKey): St
 }
 
 /** Replies with the string at a key; with null if the key does not exist or holds a collection. */
-export function replyWithValue({ keyspace, out }: CommandContext, { entry }: FoundKey): void {
+export function replyWithValue(context: CommandContext, { entry }: FoundKey): void {
+  const { keyspace, out } = context
   const { records } = keyspace
   if (entry < 0 || !isString(records, entry)) out.nothing()
-  else if (records.isCollection(entry)) out.bytes(stringOf(keyspace, entry).subarray())
+  else if (records.isCollection(entry)) replyWithRange(context, stringOf(keyspace, entry))
   else out.bytes(records.bytes(entry), records.valueStart(entry), records.valueEnd(entry))
+}
+
+/** Replies with the bytes `[start, end)` of a string. Pages are not copied for a reply that would be too large. */
+export function replyWithRange({ out }: CommandContext, value: StringValue, start = 0, end = value.length): void {
+  if (value instanceof PagedString) meter.willReply(out.length + end - start)
+  out.bytes(value.subarray(start, end))
 }
 
 /** Throws a {@link ReplyError} if a string cannot have this length. */

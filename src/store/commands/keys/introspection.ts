@@ -4,12 +4,10 @@ import type { StringValue } from '../../keyspace/paged-string.ts'
 import { type CommandContext, ReplyError } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { reads } from '../handler/key-specs.ts'
+import { MAX_COMPACT_BYTES, MAX_COMPACT_ENTRIES } from '../handler/members.ts'
 
 /** The longest string for which Redis reports the encoding `embstr`. */
 const EMBEDDED_BYTES = 44
-/** Redis uses its compact encodings up to this many entries, each of at most {@link SHORT_BYTES}. */
-const FEW = { hash: 512, set: 512, zset: 128 } as const
-const SHORT_BYTES = 64
 
 const INTEGER = /^(0|-?[1-9]\d{0,18})$/
 const isInteger = (text: string) => INTEGER.test(text) && BigInt(text) === BigInt.asIntN(64, BigInt(text))
@@ -80,10 +78,10 @@ function formOf({ type, elements }: Collection): string {
   if (type === 'stream') return 'stream'
   if (type === 'list') return 'quicklist'
   const isSmall =
-    elements.count <= FEW[type as keyof typeof FEW] &&
+    elements.count <= MAX_COMPACT_ENTRIES[type as keyof typeof MAX_COMPACT_ENTRIES] &&
     Array.from(elements.entries(), ({ bytes, keyStart, keyEnd, valueStart, end }) => {
       if (type === 'set') return isInteger(latin1(bytes, keyStart + 4, keyEnd))
-      return keyEnd - keyStart - 4 <= SHORT_BYTES && end - valueStart <= SHORT_BYTES
+      return keyEnd - keyStart - 4 <= MAX_COMPACT_BYTES && end - valueStart <= MAX_COMPACT_BYTES
     }).every((one) => one)
   if (type === 'set') return isSmall ? 'intset' : 'hashtable'
   if (isSmall) return 'listpack'

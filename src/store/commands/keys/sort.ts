@@ -1,5 +1,6 @@
 import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { concatenated } from '../../base/scratch.ts'
+import { MAX_VALUE_BYTES } from '../../encoding/commands.ts'
 import { databaseOf, storedKey } from '../../encoding/databases.ts'
 import { Collection } from '../../keyspace/collection.ts'
 import { Entry } from '../../tree/entries.ts'
@@ -183,6 +184,8 @@ function* valuesOf(
   for (const element of elements) for (const lookUp of lookups) yield lookUp(element)
 }
 
+const TOO_LARGE = `ERR value too large for SORT: must be at most ${MAX_VALUE_BYTES} bytes`
+
 /**
  * Compiles a pattern. The returned function substitutes an element for the star, and returns a view of the value of
  * that key, or of the hash field after `->`; null if there is none.
@@ -198,7 +201,10 @@ function lookupFor(context: CommandContext, pattern: string): (element: Uint8Arr
   const [database] = databaseOf(context.keys[0] as Uint8Array)
   return (element) => {
     const found = context.other(storedKey(database, concatenated(prefix, element, suffix)))
-    if (!(found instanceof Collection)) return field === null ? (found?.subarray() ?? null) : null
-    return field !== null && found.type === 'hash' ? liveValue(found, field) : null
+    if (found instanceof Collection) return field !== null && found.type === 'hash' ? liveValue(found, field) : null
+    if (found === null || field !== null) return null
+    // A paged string can be longer than an element of a list, or than a text that is parsed as a score.
+    if (found.length > MAX_VALUE_BYTES) throw new ReplyError(TOO_LARGE)
+    return found.subarray()
   }
 }

@@ -1,4 +1,5 @@
 import { effortOf, matches } from '../../base/glob.ts'
+import { meter } from '../../base/meter.ts'
 import { retainedCopy } from '../../base/scratch.ts'
 import { keyWeight } from '../../encoding/commands.ts'
 import { databaseSizes, shownKey } from '../../encoding/databases.ts'
@@ -171,9 +172,17 @@ function sizeOf({ keyspace, database }: CommandContext): number {
   return databaseSizes(keyspace.size, keyspace.marked)[database] as number
 }
 
-/** In format 13 no key is longer than 1 KiB, so this is the number of keys. */
-function weightOf(keyspace: Keyspace): number {
-  return keyspace.entries().reduce((sum, record) => sum + keyWeight(keyspace.records.keyLength(record)), 0)
+/** The cost of listing one key and reading its length, in ns. */
+const WEIGH_WORK = 150
+
+/** Whether the total `keyWeight` exceeds a limit. In format 13 no key is longer than 1 KiB, so it is their number. */
+function outweighs(keyspace: Keyspace, maxKeys: number): boolean {
+  const { size, records } = keyspace
+  if (size > maxKeys) return true
+  if (keyspace.entries().reduce((sum, record) => sum + keyWeight(records.keyLength(record)), 0) <= maxKeys) return false
+  // No flush follows, which would be charged for each key.
+  meter.spend(WEIGH_WORK * size)
+  return true
 }
 
 /** Deletes the keys of the database. Returns false, and deletes none, if that has to visit more than `maxKeys`. */
@@ -182,7 +191,7 @@ function flush(context: CommandContext, maxKeys: number): boolean {
   const size = sizeOf(context)
   if (size === 0) return true
   if (size === keyspace.size) keyspace.clear()
-  else if (keyspace.size > maxKeys || (Number.isFinite(maxKeys) && weightOf(keyspace) > maxKeys)) return false
+  else if (Number.isFinite(maxKeys) && outweighs(keyspace, maxKeys)) return false
   else for (const key of findKeys(context, ALL_KEYS).keys) keyspace.remove(key, 0, key.length)
   return true
 }

@@ -4,7 +4,17 @@ import type { Entry } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, SYNTAX, shown } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { counted, reads, writes } from '../handler/key-specs.ts'
-import { entriesAt, memberKey, memberOf, memberScanOf, randomRanks, scan, writeMember } from '../handler/members.ts'
+import {
+  entriesAt,
+  MAX_COMPACT_BYTES,
+  MAX_COMPACT_ENTRIES,
+  memberKey,
+  memberOf,
+  memberScanOf,
+  randomRanks,
+  scan,
+  writeMember,
+} from '../handler/members.ts'
 import { SCORE_BYTES, scoreAt, scoreText } from '../handler/scores.ts'
 import { countOf } from '../lists/lists.ts'
 import {
@@ -143,12 +153,9 @@ export const SORTED_SETS: Declarations = {
   },
 }
 
-/** Redis keeps a sorted set in its compact encoding up to this many members, each of at most so many bytes. */
-const MAX_COMPACT_MEMBERS = 128
-const MAX_COMPACT_BYTES = 64
-
+/** Whether Redis would keep a sorted set in its compact encoding. */
 function isCompact(set: Collection): boolean {
-  if (set.count > MAX_COMPACT_MEMBERS) return false
+  if (set.count > MAX_COMPACT_ENTRIES.zset) return false
   for (const entry of set.elements.entries()) if (memberOf(entry).length > MAX_COMPACT_BYTES) return false
   return true
 }

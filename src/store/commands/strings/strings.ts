@@ -8,7 +8,7 @@ import { type CommandContext, NO_FLOAT } from '../handler/command-context.ts'
 import { addDecimals, addInteger, INFINITE, MAX_NUMBER_LENGTH, replaceValue } from '../handler/counters.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { COUNTED_PAIRS, MISSING_PAIRS, reads, writes } from '../handler/key-specs.ts'
-import { findKey, findString, replyWithValue, valueAt, writePart } from '../handler/values.ts'
+import { findKey, findString, replyWithRange, replyWithValue, valueAt, writePart } from '../handler/values.ts'
 import { changeTtl, KEEP_TTL, NO_TTL, putWithTtl, type TtlChange } from '../keys/ttl-operations.ts'
 import { EX, PX, positiveTtlAt, TTL_OPTIONS, type TtlUnit } from '../keys/ttls.ts'
 
@@ -288,7 +288,7 @@ function getRange(context: CommandContext): void {
   const first = start < 0 ? Math.max(0, length + start) : start
   const last = Math.min(end < 0 ? Math.max(0, length + end) : end, length - 1)
   if (first > last || (start < 0 && end < 0 && start > end)) context.out.text('')
-  else context.out.bytes(value.subarray(first, last + 1))
+  else replyWithRange(context, value, first, last + 1)
 }
 
 /** Writes `part` into the value at `offset`, or at its end for null, and replies with the new length. */
