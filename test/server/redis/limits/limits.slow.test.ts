@@ -77,11 +77,12 @@ test('DEL, UNLINK, EXISTS and TOUCH take as many keys as Redis does', async () =
   const keys = words(70_001)
   const replies: string[] = []
   // On a busy machine the replica may detect a process pause in the middle.
-  while (replies.length === 0 || replies.some((reply) => reply.startsWith('-UNKNOWN'))) {
+  await until(async () => {
     await one.ask('mset k0 a k2047 a k2048 a k65536 a k70000 a')
     replies.length = 0
     for (const name of ['exists', 'del', 'touch']) replies.push(await replyTo(one, [name, ...keys]))
-  }
+    return !replies.some((reply) => reply.startsWith('-UNKNOWN'))
+  }, 'replies whose outcome is known')
   assert.equal(replies, [':5', ':5', ':0'])
 })
 
