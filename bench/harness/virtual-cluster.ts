@@ -9,6 +9,7 @@ import { VirtualTime } from '../../src/testing/memory/virtual-time.ts'
 import { SimulatedProcess } from '../../test/simulator/cluster/process.ts'
 import { wasmEngine } from '../../test/support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../test/support/clusters/members.ts'
+import { freshSeed, Random } from '../../test/support/random.ts'
 
 const REPLICAS = 3
 const WRITE_MS = 1
@@ -19,10 +20,15 @@ const START_LIMIT_MS = 10_000
 export class VirtualCluster {
   readonly time = new VirtualTime()
   readonly network: MemoryNetwork
+  readonly random: Random
   readonly replicas = Array.from({ length: REPLICAS }, (_, id) => new VirtualReplica(this, id))
 
-  /** @param delayMs the network delay of each frame */
-  constructor(delayMs = 1) {
+  /**
+   * @param delayMs the network delay of each frame
+   * @param seed determines all random choices of the replicas
+   */
+  constructor(delayMs = 1, seed = freshSeed()) {
+    this.random = new Random(seed)
     const schedule = (ms: number, action: () => void) => this.time.after(ms, action, true)
     this.network = new MemoryNetwork({ schedule, delayMs: () => delayMs })
   }
@@ -61,7 +67,7 @@ class VirtualReplica {
   }
 
   start(): void {
-    const { time, network } = this.#cluster
+    const { time, network, random } = this.#cluster
     this.process = new SimulatedProcess(time, { rate: 1, turnMs: TURN_MS })
     const identity = {
       cluster: 'bench',
@@ -72,7 +78,7 @@ class VirtualReplica {
       incarnation: new Uint8Array(16).fill(this.#id + 1),
     }
     this.#transport = new MemoryTransport(network, { identity })
-    this.machine = new KeyValueMachine()
+    this.machine = new KeyValueMachine(undefined, null, random.next)
     this.member = new EpochRunner({
       identity,
       startNonce: new Uint8Array(16).fill(++this.#starts),
@@ -80,7 +86,7 @@ class VirtualReplica {
       logger: SILENT,
       engine: wasmEngine.make(REPLICAS),
       machine: this.machine,
-      random: Math.random,
+      random: random.next,
       journal: this.disk.open(),
       checkpoints: this.checkpoints.open(),
       transport: this.#transport,

@@ -29,7 +29,7 @@ interface Holder {
 
 /** Clients that take locks by "set if absent" with a TTL, while faults hit one replica at a time. */
 class Contest {
-  readonly cluster = new VirtualCluster()
+  readonly cluster: VirtualCluster
   taken = 0
   refused = 0
   readonly #random: Random
@@ -41,6 +41,7 @@ class Contest {
   #over = false
 
   constructor(seed: number) {
+    this.cluster = new VirtualCluster(1, seed)
     this.#random = new Random(seed)
     this.#why = `seed ${seed}`
   }
