@@ -241,6 +241,7 @@ test('a lock that expires never has two holders while the clock of a replica jum
   const endMs = time.now + 20_000
   const lock = encodeGroup([setCommand('lock', 'v', { onlyIf: 'absent', ttl: { inMs: ttlMs } })])
   const holders: { sentMs: number; respondedMs: number }[] = []
+  const losers: typeof holders = []
   const knowing = new Set<unknown>()
   const take = (replica: (typeof replicas)[0]) => {
     const sentMs = time.now
@@ -255,9 +256,9 @@ test('a lock that expires never has two holders while the clock of a replica jum
         return
       }
       knowing.add(replica)
-      if (readResult(onlyResult(response.results)).outcome === ResultOutcome.done) {
-        holders.push({ sentMs, respondedMs: time.now })
-      }
+      const { outcome } = readResult(onlyResult(response.results))
+      if (outcome === ResultOutcome.done) holders.push({ sentMs, respondedMs: time.now })
+      if (outcome === ResultOutcome.unmet) losers.push({ sentMs, respondedMs: time.now })
     }
     replica.process.run(() =>
       replica.member.requests.submit(lock, respond, { ...ANY_REQUESTER, origin: 'application' }),
@@ -279,7 +280,12 @@ test('a lock that expires never has two holders while the clock of a replica jum
       respondedMs >= before.sentMs + ttlMs - driftMs,
       `taken ${respondedMs - before.sentMs} ms after the last one`,
     )
-    assert.ok(respondedMs < before.respondedMs + ttlMs + 100, `free ${respondedMs - before.respondedMs} ms after that`)
+  }
+  // A request that is sent after the TTL has run out finds the lock free. Its response may take long: it can depend on
+  // an instance of the jumping replica, which closes its links at each forward step, until that instance is recovered.
+  for (const { sentMs, respondedMs } of losers) {
+    const isHeld = holders.some((one) => one.sentMs <= respondedMs && sentMs < one.respondedMs + ttlMs + driftMs)
+    assert.ok(isHeld, `a request that was sent at ${sentMs} ms found a lock whose TTL had run out`)
   }
   volume('locks taken', holders.length)
 })
