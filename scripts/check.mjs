@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { findFlatc, NO_FLATC } from './flatc.mjs'
 import { NPM } from './npm.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
@@ -25,7 +26,12 @@ const checks = [
   { name: 'lines of at most 120 characters', command: process.execPath, args: ['scripts/line-lengths.mjs'] },
   { name: 'standard terms', command: process.execPath, args: ['scripts/terms.mjs'] },
   { name: 'cited sections of the protocol exist', command: process.execPath, args: ['scripts/citations.mjs'] },
-  { name: 'generated code is up to date', command: process.execPath, args: ['scripts/generate.mjs', '--check'] },
+  {
+    name: 'generated code is up to date',
+    command: process.execPath,
+    args: ['scripts/generate.mjs', '--check'],
+    whySkipped: process.env.CI || findFlatc() !== null ? undefined : NO_FLATC,
+  },
   {
     name: 'docs/errors.md is up to date',
     command: process.execPath,
@@ -55,7 +61,11 @@ if (failed.length > 0) {
 
 async function work() {
   for (let check = waiting.shift(); check !== undefined; check = waiting.shift()) {
-    const { name, command, args } = check
+    const { name, command, args, whySkipped } = check
+    if (whySkipped !== undefined) {
+      console.log(`SKIP   ${name}\n       ${whySkipped}`)
+      continue
+    }
     const { code, output } = await run(command, args)
     console.log(`${code === 0 ? 'ok    ' : 'FAILED'} ${name}`)
     if (code === 0) continue

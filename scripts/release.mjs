@@ -24,6 +24,8 @@ if (RELEASES[FORMAT_VERSION] === undefined) {
   fail(`format ${FORMAT_VERSION} is not frozen: add it to RELEASES (docs/internals/formats.md)`)
 }
 const notes = notesOf(version)
+// Without flatc, `npm run check` would skip this step.
+run(process.execPath, 'scripts/generate.mjs', '--check')
 run('npm', 'run', 'check')
 
 rmSync(folder, { recursive: true, force: true })

@@ -8,6 +8,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { availableParallelism, tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
+import { findFlatc } from '../../scripts/flatc.mjs'
 import { redisBinary } from '../server/redis/real-redis.ts'
 import { report } from './events.ts'
 import { installedNode, NODE_VERSION, NODES } from './nodes.ts'
@@ -39,6 +40,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   TEST_KUBECONFIG: () => Boolean(process.env.TEST_KUBECONFIG),
   TEST_SYSTEMD_PID: () => Boolean(process.env.TEST_SYSTEMD_PID),
   chromium: () => chromiumPath() !== null,
+  flatc: () => findFlatc() !== null,
   'Redis 8': () => redisBinary() !== null,
   'uWebSockets.js': () => loads('uWebSockets.js'),
   'Node 22': () => NODE_VERSION >= 22 || installedNode(22) !== null,

@@ -1,27 +1,40 @@
 import { execFileSync } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { FlatcRunner } from 'flatc-wasm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { findFlatc } from '../../../scripts/flatc.mjs'
 import { decodeFrame, decodeRecords, encodeMessage, encodeRecords } from '../../../src/core/codec/core.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { type AnyMessage, CommandKind, MessageType, Mode, Phase } from '../../../src/core/protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../../../src/core/protocol/records.ts'
 import { members } from '../../support/clusters/members.ts'
+import { requiring } from '../../support/requirements.ts'
 
 const test = suite('generated code')
 const root = fileURLToPath(new URL('../../..', import.meta.url))
+const withFlatc = requiring(test, 'flatc')
 
-/** flatc with the schemas, by file name. */
-async function compiler() {
-  const flatc = await FlatcRunner.init()
-  const names = readdirSync(`${root}schemas`)
-  const files = Object.fromEntries(names.map((name) => [`/${name}`, readFileSync(`${root}schemas/${name}`, 'utf8')]))
-  return { flatc, schema: (name: string) => ({ entry: `/${name}.fbs`, files }) }
+/** Has flatc convert a flatbuffer of a schema to JSON text, or JSON text to a flatbuffer with a size prefix. */
+function convert(schema: string, input: Uint8Array | string): Buffer {
+  const cwd = mkdtempSync(join(tmpdir(), 'epaxos-flatc-'))
+  const path = `${root}schemas/${schema}.fbs`
+  const [from, to, ...args] =
+    typeof input === 'string'
+      ? ['data.json', 'data.bin', '--binary', '--size-prefixed', path]
+      : ['data.bin', 'data.json', '--json', '--strict-json', '--defaults-json', '--raw-binary', path, '--']
+  try {
+    writeFileSync(join(cwd, from), input)
+    execFileSync(findFlatc() as string, [...args, from], { cwd })
+    return readFileSync(join(cwd, to))
+  } finally {
+    rmSync(cwd, { recursive: true })
+  }
 }
 
-test('matches what the schemas generate', () => {
+withFlatc('matches what the schemas generate', () => {
   execFileSync(process.execPath, [`${root}scripts/generate.mjs`, '--check'], { stdio: 'pipe' })
 })
 
@@ -177,26 +190,19 @@ const records: readonly [JournalRecord, string, object][] = [
   ],
 ]
 
-test('flatc itself reads what is written, and what flatc writes is read', async () => {
-  const { flatc, schema } = await compiler()
+withFlatc('flatc itself reads what is written, and what flatc writes is read', () => {
   for (const [message, name, json] of messages) {
-    const read = flatc.generateJSON(
-      schema('peer'),
-      { path: '/message.bin', data: encodeMessage(message).slice(4) },
-      { defaultsJson: true },
-    )
-    const { body_type, body } = JSON.parse(read as string)
+    const { body_type, body } = JSON.parse(String(convert('peer', encodeMessage(message).slice(4))))
     assert.is(body_type, name)
     assert.equal(body, json, name)
-    const written = flatc.generateBinary(schema('peer'), JSON.stringify({ body_type: name, body: json }))
+    const written = Uint8Array.from(convert('peer', JSON.stringify({ body_type: name, body: json })))
     const back: AnyMessage[] = []
     decodeFrame(written, members(3), (each) => back.push(each))
     assert.equal(back, [message])
   }
   for (const [record, name, json] of records) {
     const data = encodeRecords([record], OWN_CLUSTER_VERSION).slice(20)
-    const read = flatc.generateJSON(schema('journal'), { path: '/record.bin', data }, { defaultsJson: true })
-    assert.equal(JSON.parse(read as string), { body_type: name, body: json })
+    assert.equal(JSON.parse(String(convert('journal', data))), { body_type: name, body: json })
     decodeRecords(encodeRecords([record], OWN_CLUSTER_VERSION), members(3), (each) => assert.equal(each, record))
   }
 })

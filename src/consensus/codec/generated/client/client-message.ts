@@ -4,7 +4,7 @@
 
 import * as flatbuffers from 'flatbuffers';
 
-import { ClientBody } from './client-body.ts';
+import { ClientBody } from '../client/client-body.ts';
 
 export class ClientMessage {
   bb: flatbuffers.ByteBuffer|null = null;

@@ -4,7 +4,7 @@
 
 import * as flatbuffers from 'flatbuffers';
 
-import { Consistency } from './consistency.ts';
+import { Consistency } from '../client/consistency.ts';
 
 export class Request {
   bb: flatbuffers.ByteBuffer|null = null;
@@ -39,9 +39,9 @@ groupLength():number {
   return offset ? this.bb!.__vector_len(this.bb_pos + offset) : 0;
 }
 
-groupArray():Uint8Array {
+groupArray():Uint8Array|null {
   const offset = this.bb!.__offset(this.bb_pos, 6);
-  return new Uint8Array(this.bb!.bytes().buffer, this.bb!.bytes().byteOffset + this.bb!.__vector(this.bb_pos + offset), this.bb!.__vector_len(this.bb_pos + offset));
+  return offset ? new Uint8Array(this.bb!.bytes().buffer, this.bb!.bytes().byteOffset + this.bb!.__vector(this.bb_pos + offset), this.bb!.__vector_len(this.bb_pos + offset)) : null;
 }
 
 consistency():Consistency {

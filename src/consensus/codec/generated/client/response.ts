@@ -4,7 +4,7 @@
 
 import * as flatbuffers from 'flatbuffers';
 
-import { Outcome } from './outcome.ts';
+import { Outcome } from '../client/outcome.ts';
 
 export class Response {
   bb: flatbuffers.ByteBuffer|null = null;

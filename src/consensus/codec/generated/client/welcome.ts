@@ -44,11 +44,11 @@ clientUrlsLength():number {
   return offset ? this.bb!.__vector_len(this.bb_pos + offset) : 0;
 }
 
-clusterId():string
-clusterId(optionalEncoding:flatbuffers.Encoding):string|Uint8Array
-clusterId(optionalEncoding?:any):string|Uint8Array {
+clusterId():string|null
+clusterId(optionalEncoding:flatbuffers.Encoding):string|Uint8Array|null
+clusterId(optionalEncoding?:any):string|Uint8Array|null {
   const offset = this.bb!.__offset(this.bb_pos, 10);
-  return this.bb!.__string(this.bb_pos + offset, optionalEncoding);
+  return offset ? this.bb!.__string(this.bb_pos + offset, optionalEncoding) : null;
 }
 
 epoch():number {
