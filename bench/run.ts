@@ -2,19 +2,27 @@
  * `npm run bench [-- NAME…] [--all] [--brief] [--smoke] [--json] [--save]`: runs the named parts, or with `--all` every
  * part of the report. By default it briefly measures the engine, the codec, the journals and a cluster. `compare` names
  * the headline parts, which run beside etcd and Redis. Each part runs in a process of its own, so that none measures
- * what another left behind. `--save` also builds the report, and updates the figures in the documents.
+ * what another left behind. The default run ends with a summary. `--save` also builds the report, and updates the
+ * figures in the documents.
  */
 import { spawnSync } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { hasPackages, installPackages } from '../test/support/npm.ts'
 import { COMPILER, canBuildLoad } from './comparisons/drivers/load.ts'
 import { APPLICATIONS } from './comparisons/drivers/redis.ts'
 import { isInstalled } from './comparisons/drivers/server.ts'
 import { BRIEF, PARTS, REPORTED } from './harness/catalog.ts'
+import { cpuPercent, cpuSample } from './harness/machine-cpu.ts'
 import { partFlags } from './harness/part.ts'
-import { HEADLINE, RESULTS, savedResults, versions } from './harness/result.ts'
+import { HEADLINE, type PartResult, RESULTS, savedResults, versions } from './harness/result.ts'
+import { printResult } from './harness/table.ts'
+import { briefSummary } from './report/brief-summary.ts'
+
+/** A run warns if other programs use more than this share of the machine when it starts. */
+const BUSY_PERCENT = 25
 
 const options = { ...partFlags, all: { type: 'boolean', default: false } } as const
 const { values, positionals: names } = parseArgs({ allowPositionals: true, options })
@@ -32,17 +40,24 @@ for (const part of chosen) {
 // All parts measure the build that exists now, even if a commit is made while they run.
 process.env.BENCH_COMMIT = versions().commit
 if (values.save) prepareToSave()
+if (!values.smoke) await warnIfBusy()
 
 /** A failed part does not stop the others, because a full run takes long. */
 const failed: string[] = []
+const results: PartResult[] = []
+const hasSummary = named.length === 0 && !values.json
 for (const [i, part] of chosen.entries()) {
   console.error(`\n# ${part} (${i + 1} of ${chosen.length})`)
-  if (!run(PARTS.get(part) as string, ...flags.map((name) => `--${name}`))) failed.push(part)
+  const line = [PARTS.get(part) as string, ...flags.map((name) => `--${name}`)]
+  if (!(hasSummary ? collect(line) : run(line))) failed.push(part)
 }
-if (values.save && !run(join(import.meta.dirname, 'report/main.ts'))) failed.push('report')
+if (values.save && !run([join(import.meta.dirname, 'report/main.ts')])) failed.push('report')
 if (failed.length > 0) {
   console.error(`\nfailed: ${failed.join(', ')}`)
   process.exitCode = 1
+} else if (hasSummary) {
+  const title = values.smoke ? '# summary of a smoke run, whose figures mean nothing' : '# summary'
+  console.log(['', title, '', ...briefSummary(results)].join('\n'))
 }
 
 /** Ensures, before any time is spent, that the saved results will be complete and of one build. */
@@ -63,10 +78,28 @@ function prepareToSave(): void {
   }
 }
 
+async function warnIfBusy(): Promise<void> {
+  const first = cpuSample()
+  await pause(1000)
+  const percent = cpuPercent(first, cpuSample()) ?? 0
+  if (percent > BUSY_PERCENT)
+    console.error(`warning: other programs use ${percent} % of the CPU; close them to measure`)
+}
+
 /** Returns true if the program succeeded. */
-function run(program: string, ...args: string[]): boolean {
-  const line = [...process.execArgv, program, ...args]
-  return spawnSync(process.execPath, line, { stdio: 'inherit' }).status === 0
+function run(line: readonly string[]): boolean {
+  return spawnSync(process.execPath, [...process.execArgv, ...line], { stdio: 'inherit' }).status === 0
+}
+
+/** Runs a part, prints its result, and keeps that for the summary. Returns true if the part succeeded. */
+function collect(line: readonly string[]): boolean {
+  const args = [...process.execArgv, ...line, '--json']
+  const { status, stdout } = spawnSync(process.execPath, args, { stdio: ['inherit', 'pipe', 'inherit'] })
+  if (status !== 0) return false
+  const result = JSON.parse(`${stdout}`) as PartResult
+  printResult(result)
+  results.push(result)
+  return true
 }
 
 function fail(why: string): never {

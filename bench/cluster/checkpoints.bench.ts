@@ -16,6 +16,7 @@ import { Connection } from '../../src/client/connection.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { putCommand } from '../../src/store/encoding/commands.ts'
 import { sized } from '../harness/part.ts'
+import { printFigures } from '../harness/table.ts'
 
 const KEYS = Number(process.env.BENCH_KEYS ?? sized(100_000, 1000))
 const RATE = Number(process.env.BENCH_RATE ?? 2000)
@@ -51,7 +52,7 @@ try {
   const within = ({ at }: Sample) => measured.some((c) => at >= c.at - c.ms && at <= c.at)
   const during = samples.filter(within)
   const without = samples.filter((sample) => !within(sample))
-  console.table({
+  printFigures({
     keys: KEYS,
     'puts per second': RATE,
     checkpoints: measured.length,

@@ -1,18 +1,19 @@
 /**
  * Measures multi-process clusters under the load of `epaxos bench`: `npm run bench -- cluster`. Each case differs from
- * the base case in one parameter, and has three loads: saturation, half of that at a fixed rate, and one command in
- * flight per replica. The cases alternate, so that drift in the machine's speed affects all equally; the results are
- * medians. Then the rate of two cases increases in steps. Finally, every write conflicts with the previous ones, at
- * half load: latency must not grow over time. `--brief` runs only the base case, once.
+ * the base case in one parameter, and has three loads: one command in flight per replica, half load at a fixed rate,
+ * and saturation. The cases alternate, so that drift in the machine's speed affects all equally; the results are
+ * medians. Then the rate of two cases doubles in steps. Finally, every write conflicts with the previous ones, at half
+ * load: latency must not grow over time. `--brief` runs the base case once, in three closed loops and at a fixed rate.
  */
 import { setTimeout as pause } from 'node:timers/promises'
 import { Latencies } from '../../src/cli/bench/load.ts'
-import type { BenchResult } from '../../src/cli/bench/run.ts'
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../../src/consensus/storage/journal.ts'
 import { type Run, runPart, type Step, WARM_SECONDS } from '../harness/part.ts'
-import { loadOn, startReplicas } from '../harness/replicas.ts'
+import { type LoadResult, loadOn, startReplicas } from '../harness/replicas.ts'
 import { median, type Row, round, type Tables } from '../harness/result.ts'
 import { SteadyLoad } from '../harness/steady-load.ts'
+import { cellText } from '../harness/table.ts'
+import { FIXED_RATE, findHalfLoad, LOWEST_RATE } from './open-loop.ts'
 
 interface Case {
   readonly replicas: number
@@ -54,8 +55,8 @@ const CASES: Readonly<Record<string, Partial<Case>>> = {
 const RUNS = 3
 const SATURATION = 1000
 const START_SECONDS = 2
-/** Fractions of the case's peak throughput. */
-const RATES = [0.1, 0.2, 0.3, 0.4, 0.5, 0.6, 0.7, 0.8, 0.9, 1]
+/** The number of rates that a search for half load, and a series up to saturation, are expected to take. */
+const PLANNED_RATES = { search: 5, series: 10 }
 
 /** The duration of the sustained conflicts, and of each reported interval, in seconds. */
 const ENDLESS_SECONDS = 10
@@ -68,11 +69,9 @@ interface Span {
 }
 
 await runPart('cluster', (run) => (run.brief ? measureBase(run) : measureAll(run)), [
-  'The base case has three replica processes with fsync, and puts of 8 bytes without conflicts, which are batched.',
-  'The replicas and the load generator share this machine.',
-  `Half load can be slower than saturation. Saturation sends ${SATURATION} commands at once, and waits for them.`,
-  'Half load sends a few every millisecond, and never waits. Its smaller batches cost more CPU time per command.',
-  'So half the rate can keep a small machine just as busy, and commands then queue at the replicas.',
+  'The base case has three replica processes with fsync, and puts of 8 bytes without conflicts.',
+  'The replicas and the load generator share this machine. Machine CPU is the use of all its cores.',
+  'A closed loop keeps a number of commands in flight. A fixed rate does not wait for responses.',
 ])
 
 function durations(smoke: boolean): { span: Span; warmSeconds: number } {
@@ -82,32 +81,52 @@ function durations(smoke: boolean): { span: Span; warmSeconds: number } {
 
 async function measureBase({ smoke }: Run): Promise<Tables> {
   const { span, warmSeconds } = durations(smoke)
-  const base: Row[] = []
+  const durableWrites: Row[] = []
   await withCluster('base', warmSeconds, async (load) => {
-    for (const [kind, result] of Object.entries(await threeLoads(load, span))) {
-      const { commandsPerSecond, p50Ms, p99Ms, cpuMicrosPerCommand, fastPathRatio, failed } = figuresOf([result])
+    const measure = async (name: string, flags: LoadFlags): Promise<Row> => {
+      const result = await load({ ...span, ...flags })
+      const { commandsPerSecond, p50Ms, p99Ms, machineCpuPercent, failed } = figuresOf([result])
       const batchSize = Math.round(result.commands / Math.max(result.fast + result.slow, 1))
-      base.push({ load: kind, commandsPerSecond, p50Ms, p99Ms, batchSize, cpuMicrosPerCommand, fastPathRatio, failed })
+      return { load: name, commandsPerSecond, p50Ms, p99Ms, machineCpuPercent, batchSize, failed }
     }
+    // At this rate, three coordinators start more instances than two slow cores can process.
+    const fixed = await measure(`${cellText(FIXED_RATE)}/s through one replica`, { rate: FIXED_RATE, coordinators: 1 })
+    for (const outstanding of [1, 100, SATURATION]) {
+      durableWrites.push(await measure(`${cellText(outstanding)} in flight per replica`, { outstanding }))
+    }
+    durableWrites.push(fixed)
   })
-  return { base }
+  return { durableWrites }
 }
 
 async function measureAll({ smoke, steps }: Run): Promise<Tables> {
   const { span, warmSeconds } = durations(smoke)
   const names = smoke ? ['base'] : Object.keys(CASES)
-  const results = new Map<string, BenchResult[]>()
+  const results = new Map<string, LoadResult[]>()
+  // All runs of a case use the half load that its first run has found.
+  const halfLoads = new Map<string, number>()
+  const halfLoadOf = async (name: string, load: Load) => {
+    const half = halfLoads.get(name) ?? (await findHalfLoad(async (rate) => figuresOf([await load({ ...span, rate })])))
+    halfLoads.set(name, half)
+    return half
+  }
   const [rates, conflicts]: [Row[], Row[]] = [[], []]
-  const planned = (loads: number) => START_SECONDS + 2 * warmSeconds + loads * (span.warmup + span.seconds + 0.5)
+  const planned = (loads: number) => START_SECONDS + 3 * warmSeconds + loads * (span.warmup + span.seconds + 0.5)
   const all: Step[] = Array.from({ length: smoke ? 1 : RUNS }, (_, run) =>
     names.map((name) => ({
       name: `${name}, run ${run + 1}`,
-      seconds: planned(3),
+      seconds: planned(3 + (run === 0 ? PLANNED_RATES.search : 0)),
       run: () =>
         withCluster(name, warmSeconds, async (load) => {
-          for (const [kind, result] of Object.entries(await threeLoads(load, span))) {
+          const rate = await halfLoadOf(name, load)
+          const loads = {
+            '1 in flight': { outstanding: 1 },
+            'half load': { rate },
+            saturation: { outstanding: SATURATION },
+          }
+          for (const [kind, flags] of Object.entries(loads)) {
             const key = `${name}/${kind}`
-            results.set(key, [...(results.get(key) ?? []), result])
+            results.set(key, [...(results.get(key) ?? []), await load({ ...span, ...flags })])
           }
         }),
     })),
@@ -116,21 +135,20 @@ async function measureAll({ smoke, steps }: Run): Promise<Tables> {
     for (const name of ['base', 'memory']) {
       const run = () =>
         withCluster(name, warmSeconds, async (load) => {
-          const { commandsPerSecond, replicas } = await load({ ...span, outstanding: SATURATION })
-          for (const part of RATES) {
-            const result = await load({ ...span, rate: Math.ceil((part * commandsPerSecond) / replicas) })
-            rates.push({ case: name, offeredPerSecond: (result.rate ?? 0) * replicas, ...figuresOf([result]) })
+          const peak = Number(figuresOf(results.get(`${name}/saturation`) ?? []).commandsPerSecond)
+          for (let rate = LOWEST_RATE; rate <= peak; rate *= 2) {
+            rates.push({ case: name, offeredPerSecond: rate, ...figuresOf([await load({ ...span, rate })]) })
           }
         })
-      all.push({ name: `${name}, rising rate`, seconds: planned(RATES.length + 1), run })
+      all.push({ name: `${name}, rising rate`, seconds: planned(PLANNED_RATES.series), run })
     }
   }
   const endless = () =>
     withCluster('100 % conflicts', warmSeconds, async (load, urls) => {
-      const { commandsPerSecond } = await load({ ...span, outstanding: SATURATION })
-      conflicts.push(...(await overTime(urls, commandsPerSecond / 2, smoke ? 1 : ENDLESS_SECONDS)))
+      const rate = await halfLoadOf('100 % conflicts', load)
+      conflicts.push(...(await overTime(urls, rate, smoke ? 1 : ENDLESS_SECONDS)))
     })
-  all.push({ name: 'sustained conflicts', seconds: planned(1) + ENDLESS_SECONDS, run: endless })
+  all.push({ name: 'sustained conflicts', seconds: planned(0) + ENDLESS_SECONDS, run: endless })
   await steps(all)
   const cases = [...results].map(([key, runs]) => {
     const [name = '', load = ''] = key.split('/')
@@ -139,19 +157,16 @@ async function measureAll({ smoke, steps }: Run): Promise<Tables> {
   return { cases, rates, conflicts }
 }
 
-type Load = (flags: Span & { outstanding?: number; rate?: number }) => Promise<BenchResult>
-
-async function threeLoads(load: Load, span: Span): Promise<Record<string, BenchResult>> {
-  const max = await load({ ...span, outstanding: SATURATION })
-  const half = await load({ ...span, rate: halfOf(max) })
-  const one = await load({ ...span, outstanding: 1 })
-  return { '1 in flight': one, 'half load': half, saturation: max }
+interface LoadFlags {
+  /** Commands in flight per replica, in a closed loop. */
+  readonly outstanding?: number
+  /** Commands per second in total, in an open loop. */
+  readonly rate?: number
+  /** The number of replicas that receive commands; all by default. */
+  readonly coordinators?: number
 }
 
-/** Returns half of the throughput, in commands per second per replica. */
-function halfOf({ commandsPerSecond, replicas }: BenchResult): number {
-  return Math.max(1, Math.ceil(commandsPerSecond / 2 / replicas))
-}
+type Load = (flags: Span & LoadFlags) => Promise<LoadResult>
 
 /**
  * Warms up the cluster with large batches and then with small ones. Node.js compiles different code for small batches:
@@ -166,9 +181,13 @@ async function withCluster(
   const { conflictsPercent: conflicts, zipf, valueBytes, readsPercent: reads } = shape
   const subject = await startReplicas({ durability, journal, requestTimeoutMs: 10_000 }, { replicas })
   try {
-    const load: Load = (flags) => loadOn(subject, { conflicts, zipf, 'value-size': valueBytes, reads, ...flags })
-    const max = await load({ warmup: 0, seconds: warmSeconds, outstanding: SATURATION })
-    await load({ warmup: 0, seconds: warmSeconds, rate: halfOf(max) })
+    const load: Load = ({ rate = 0, coordinators = replicas, ...flags }) =>
+      loadOn(
+        { ...subject, urls: subject.urls.slice(0, coordinators) },
+        { conflicts, zipf, 'value-size': valueBytes, reads, rate: Math.ceil(rate / coordinators), ...flags },
+      )
+    await load({ warmup: 0, seconds: warmSeconds, outstanding: SATURATION })
+    await load({ warmup: 0, seconds: 2 * warmSeconds, rate: FIXED_RATE })
     await body(load, subject.urls)
   } finally {
     await subject.end()
@@ -195,8 +214,8 @@ async function overTime(urls: readonly string[], perSecond: number, seconds: num
 }
 
 /** Medians over the runs. The latencies are those of the writes, if there are any. */
-function figuresOf(runs: readonly BenchResult[]) {
-  const of = (figure: (result: BenchResult) => number | null | undefined) => {
+function figuresOf(runs: readonly LoadResult[]) {
+  const of = (figure: (result: LoadResult) => number | null | undefined) => {
     const middle = median(runs.flatMap((result) => figure(result) ?? []))
     return middle === null ? null : round(middle)
   }
@@ -205,13 +224,13 @@ function figuresOf(runs: readonly BenchResult[]) {
     p50Ms: of((r) => r.latencyMs.p50),
     p90Ms: of((r) => r.latencyMs.p90),
     p99Ms: of((r) => r.latencyMs.p99),
-
     p999Ms: of((r) => r.latencyMs.p999),
     p9999Ms: of((r) => r.latencyMs.p9999),
     maxMs: of((r) => r.latencyMs.max),
     readsP50Ms: of((r) => r.reads?.latencyMs.p50),
     readsP99Ms: of((r) => r.reads?.latencyMs.p99),
     cpuMicrosPerCommand: of((r) => r.cpuMicrosPerCommand),
+    machineCpuPercent: of((r) => r.machineCpuPercent),
     fastPathRatio: of((r) => r.fastPathRatio),
     failed: of((r) => r.refused + r.unknown),
   }

@@ -11,6 +11,7 @@ import { Connection } from '../../src/client/connection.ts'
 import type { Consistency } from '../../src/consensus/codec/client-messages.ts'
 import { sized } from '../harness/part.ts'
 import { startReplicas } from '../harness/replicas.ts'
+import { printTable } from '../harness/table.ts'
 
 const RUNS = Number(process.env.BENCH_RUNS ?? sized(3, 1))
 const SECONDS = Number(process.env.BENCH_SECONDS ?? sized(3, 0.3))
@@ -43,7 +44,7 @@ try {
   for (let run = 0; run < RUNS; run++) {
     for (const { outstanding, name, measured } of cases) measured.push(await measure(outstanding, name, SECONDS))
   }
-  console.table(
+  printTable(
     cases.map(({ outstanding, name, measured }) => ({
       outstanding: `3 × ${outstanding}`,
       name,

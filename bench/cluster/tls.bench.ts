@@ -13,6 +13,7 @@ import { join } from 'node:path'
 import { sized } from '../harness/part.ts'
 import { loadOn, PROGRAM, type Replicas, startReplicas } from '../harness/replicas.ts'
 import { MedianRows } from '../harness/result.ts'
+import { printTable } from '../harness/table.ts'
 
 const ROUNDS = Number(process.env.BENCH_ROUNDS ?? sized(5, 1))
 const LOADS = (process.env.BENCH_OUTSTANDING ?? sized('1000,1', '1')).split(',').map(Number)
@@ -48,7 +49,7 @@ try {
       }
     }
   }
-  console.table(results.rows)
+  printTable(results.rows)
 } finally {
   for (const replicas of clusters.values()) await replicas.end()
   rmSync(folder, { recursive: true })

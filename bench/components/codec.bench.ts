@@ -114,7 +114,7 @@ async function measure({ smoke, brief, steps }: Run): Promise<Tables> {
     const run = () => {
       const ns = (meanMs(task, { smoke }) * 1e6) / PER_FRAME
       const [work = '', ...what] = name.split(' ')
-      rows.push({ what: what.join(' '), work, ns: round(ns) })
+      rows.push({ what: what.join(' '), work, meanNs: round(ns) })
     }
     return { name, seconds: 0.4, run }
   })

@@ -34,7 +34,7 @@ const briefCases = [10, 100, 1000].map((inFlight) => ({ keysPerInstance: 3, keys
 
 await runPart('engine', (run) => (run.brief ? measureRatios(run) : measureScaling(run)), [
   'Three replicas propose in turn, and write random keys. Times are the fastest samples of tinybench.',
-  'JavaScript (js, typed arrays) runs a translation of the engine: its ratio is the gain from WebAssembly.',
+  'JS (typed arrays) is the engine translated to JavaScript: its ratio is the gain from WebAssembly.',
   'The reference is a naive algorithm, written for clarity: its ratio mostly compares algorithms.',
 ])
 
@@ -51,7 +51,7 @@ async function measureRatios({ smoke, brief }: Run): Promise<Tables> {
       }
       const times = { wasmNs: round(wasm.ns), jsNs: round(js.ns), referenceNs: round(reference.ns) }
       const ratios = { jsRatio: round(js.ns / wasm.ns, 2), referenceRatio: round(reference.ns / wasm.ns, 2) }
-      rows.push({ job, ...work, ...times, ...ratios })
+      rows.push({ job, inFlight: work.inFlight, ...times, ...ratios })
     }
   }
   return { engines: rows }

@@ -97,5 +97,5 @@ async function replayed(open: (folder: string) => Promise<Journal>, folder: stri
   }
   const ms = performance.now() - startedAt
   await journal.close()
-  return { values, ms: round(ms), mbPerSecond: round(bytes / ms / 1000) }
+  return { values, replayMs: round(ms), mbPerSecond: round(bytes / ms / 1000) }
 }

@@ -13,6 +13,7 @@ import { sqliteMachine } from '../../test/docs/sqlite-cluster.ts'
 import { freePorts } from '../../test/support/ports.ts'
 import { untilDone } from '../../test/support/until.ts'
 import { sized } from '../harness/part.ts'
+import { printTable } from '../harness/table.ts'
 
 const MB = Number(process.env.BENCH_MB ?? sized(540, 2))
 const RUNS = Number(process.env.BENCH_RUNS ?? sized(3, 1))
@@ -51,8 +52,8 @@ async function main(): Promise<void> {
   const inProcess = (name: string) =>
     JSON.parse(`${execFileSync(process.execPath, [...process.execArgv, import.meta.filename, name, data], { env })}`)
   try {
-    console.table([inProcess('fill')])
-    console.table(Array.from({ length: RUNS }, () => inProcess('restart')))
+    printTable([inProcess('fill')])
+    printTable(Array.from({ length: RUNS }, () => inProcess('restart')))
   } finally {
     await rm(data, { recursive: true })
   }

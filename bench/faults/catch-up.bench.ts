@@ -14,6 +14,7 @@ import { Connection } from '../../src/client/connection.ts'
 import { sized } from '../harness/part.ts'
 import { startReplicas } from '../harness/replicas.ts'
 import { SteadyLoad } from '../harness/steady-load.ts'
+import { printFigures } from '../harness/table.ts'
 
 const COMMANDS = Number(process.env.BENCH_COMMANDS ?? sized(1_000_000, 10_000))
 const OUTSTANDING = Number(process.env.BENCH_OUTSTANDING ?? 500)
@@ -52,7 +53,7 @@ try {
   const catchUpMs = performance.now() - startedAt
   const after = await rate(done, pause(MEASURED_MS))
   await Promise.all(loads.map((load) => load.stop()))
-  console.table({
+  printFigures({
     'commands while it was down': done() - away,
     'commands/s with two replicas': Math.round(before.perSecond),
     'killed while it caught up, ms after its start': Math.round(firstMs),

@@ -10,6 +10,7 @@ import { freePortRange } from '../../src/cli/base/ports.ts'
 import { allReady } from '../../src/cli/cluster/cluster.ts'
 import { sized } from '../harness/part.ts'
 import { PROGRAM, startReplicas } from '../harness/replicas.ts'
+import { printTable } from '../harness/table.ts'
 
 const STATE_MIB = Number(process.env.BENCH_MIB ?? sized(128, 2))
 const CLIENTS = 2
@@ -36,7 +37,11 @@ try {
   isOver = true
   await Promise.all(clients)
   console.log(`a state of ${STATE_MIB} MiB`)
-  console.table({ 'no change': quiet, 'a replica is added': added, 'one is removed': removed })
+  printTable([
+    { change: 'none', ...quiet },
+    { change: 'a replica is added', ...added },
+    { change: 'one is removed', ...removed },
+  ])
 } finally {
   learner.kill('SIGKILL')
   await subject.end()

@@ -2,6 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { machine, type PartResult, RESULTS, type Tables, versions } from './result.ts'
+import { printResult } from './table.ts'
 
 /** A piece of work, and how long it should take. */
 export interface Step {
@@ -62,16 +63,7 @@ export async function runPart(
     writeFileSync(join(RESULTS, `${part}.json`), `${JSON.stringify(result).replaceAll('},{', '},\n{')}\n`)
   }
   if (json) process.stdout.write(`${JSON.stringify(result)}\n`)
-  else print(result)
-}
-
-function print({ tables, notes }: PartResult): void {
-  for (const [name, rows] of Object.entries(tables)) {
-    if (rows.length === 0) continue
-    console.log(`\n${name}`)
-    console.table(rows)
-  }
-  for (const note of notes) console.log(`- ${note}`)
+  else printResult(result)
 }
 
 /** Progress goes to stderr: one updating line on a terminal, otherwise one line per interval. */

@@ -8,16 +8,20 @@ import { caFor } from '../../src/cli/base/http.ts'
 import { freePortRange } from '../../src/cli/base/ports.ts'
 import type { BenchResult } from '../../src/cli/bench/run.ts'
 import { allReady, type ClusterPlan, membersOf } from '../../src/cli/cluster/cluster.ts'
+import { cpuPercent, cpuSample } from './machine-cpu.ts'
 
 export const THIS_BUILD = join(import.meta.dirname, '../../dist/cli/main.js')
 
 /** `BENCH_PROGRAM` names another build, to compare with. */
 export const PROGRAM = process.env.BENCH_PROGRAM ?? THIS_BUILD
 
-const READY_LIMIT_MS = 30_000
+/** On a busy machine, the start and the warm-up of the replicas can take more than 30 s. */
+const READY_LIMIT_MS = 120_000
 
 /** The time limit for a replica that was down to catch up. */
 const CATCH_UP_LIMIT_MS = 300_000
+
+const CPU_SAMPLE_MS = 100
 
 export interface Replicas {
   readonly program: string
@@ -91,22 +95,41 @@ export async function startReplicas(
     await allReady(members.map(targetOf), AbortSignal.timeout(READY_LIMIT_MS))
   } catch (error) {
     await end()
-    throw error
+    throw new Error(`the replicas did not become ready within ${READY_LIMIT_MS / 1000} s`, { cause: error })
   }
   const pids = () => children.map(({ pid }) => pid as number)
   const redisPorts = members.map(({ id }) => redisPort && redisPort + id)
   return { program, urls, redisPorts, folder, pids, kill, start, end }
 }
 
-/** Runs `epaxos bench` against the replicas with these flags, as a separate process, as a user would. */
-export async function loadOn(subject: Replicas, flags: Readonly<Record<string, string | number>>) {
+export interface LoadResult extends BenchResult {
+  /** The use of all cores by all processes during the measurement, from 0 to 100; null if the system hides it. */
+  readonly machineCpuPercent: number | null
+}
+
+/**
+ * Runs `epaxos bench` against the replicas with these flags, as a separate process, as a user would. The CPU time of
+ * the replicas is measured only on Linux.
+ */
+export async function loadOn(subject: Replicas, flags: Readonly<Record<string, string | number>>): Promise<LoadResult> {
   const urls = subject.urls.flatMap((url) => ['--url', url])
-  const pids = subject.pids().flatMap((pid) => ['--pid', String(pid)])
+  const pids = process.platform === 'linux' ? subject.pids().flatMap((pid) => ['--pid', String(pid)]) : []
   const args = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, String(value)])
   const child = spawn(process.execPath, [subject.program, 'bench', '--json', ...urls, ...pids, ...args], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })
-  return (await json(child.stdout)) as BenchResult
+  const samples = [cpuSample()]
+  const timer = setInterval(() => samples.push(cpuSample()), CPU_SAMPLE_MS)
+  try {
+    // The program prints as soon as its measurement ends.
+    await once(child.stdout, 'readable')
+    const last = cpuSample()
+    const result = (await json(child.stdout)) as BenchResult
+    const first = samples.findLast(({ atMs }) => atMs <= last.atMs - result.seconds * 1000) ?? last
+    return { ...result, machineCpuPercent: cpuPercent(first, last) }
+  } finally {
+    clearInterval(timer)
+  }
 }
 
 async function stop(child: ChildProcess): Promise<void> {

@@ -1,5 +1,6 @@
 import type { PartResult, Row } from '../harness/result.ts'
-import { CHART_STYLE, drawChart, escaped, shown } from './chart.ts'
+import { cellText, words } from '../harness/table.ts'
+import { CHART_STYLE, drawChart, escaped } from './chart.ts'
 import { rowOf, summaryOf } from './comparisons.ts'
 import { inOrder, sectionOf } from './sections.ts'
 
@@ -87,19 +88,4 @@ function tableHtml(name: string, rows: readonly Row[]): string {
   const table = `<div class="wide"><table><tr>${head}</tr>\n${body.join('\n')}</table></div>`
   const open = rows.length <= MAX_ROWS ? ' open' : ''
   return `<details${open}><summary>${escaped(`${words(name)}, ${rows.length} rows`)}</summary>${table}</details>`
-}
-
-function cellText(value: Row[string] | undefined): string {
-  if (value === null || value === undefined) return '–'
-  return typeof value === 'number' ? shown(value) : value
-}
-
-/** `p999Ms` is `p99.9 ms`, and `commandsPerSecond` is `commands per second`. */
-export function words(column: string): string {
-  return column
-    .replace(/^p99(9+)/, 'p99.$1')
-    .replace(/Percent$/, ' %')
-    .replaceAll(/(?<=[a-z\d])[A-Z]+/g, (capitals) => ` ${capitals.toLowerCase()}`)
-    .replace(/\bmicros\b/, 'µs')
-    .replace(/^cpu/, 'CPU')
 }

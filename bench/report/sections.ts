@@ -29,7 +29,8 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
     text:
       'All processes share the machine with the load generator. With a fixed rate, latency counts from ' +
       'when a command was due: a stalled replica adds to the latency of every command that it delays. With a fixed ' +
-      'number in flight, latency counts from when the command was sent.',
+      'number in flight, latency counts from when the command was sent. Half load is half of the highest fixed rate ' +
+      'that a case sustains without queueing.',
     charts: [
       ...['base', 'memory'].map((name) => latencyChart(rates, name)),
       ...[...caseCharts(cases), spread(cases), endlessChart(conflicts)],
@@ -86,7 +87,7 @@ function latencyChart(rates: readonly Row[], name: string): Chart {
   const durability = name === 'memory' ? 'in memory' : 'on the disks of a majority'
   return {
     title: `Latency of writes that are ${durability}`,
-    x: { label: 'writes per second' },
+    x: { label: 'writes per second', log: true },
     y: MS,
     series: [
       line('p99.9', rows, 'offeredPerSecond', 'p999Ms'),

@@ -17,6 +17,8 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { LiveCluster, until } from '../../test/live/cluster.ts'
 import { encodeCommand } from '../../test/server/redis/compatibility/conversation.ts'
 import { sized } from '../harness/part.ts'
+import type { Row } from '../harness/result.ts'
+import { printTable } from '../harness/table.ts'
 
 const MIB = 1 << 20
 const DATA_BYTES = Number(process.env.EPAXOS_DATA_MIB ?? 500) * MIB
@@ -221,7 +223,7 @@ const flags = Object.entries({
   'warm-up-ms': 0,
 }).flatMap(([name, value]) => [`--${name}`, `${value}`])
 
-const rows: Record<string, Record<string, number>> = {}
+const rows: Row[] = []
 for (const name of process.env.EPAXOS_SHAPES?.split(',') ?? sized(Object.keys(SHAPES), ['32kB'])) {
   const shape = SHAPES[name]
   if (shape === undefined) throw new Error(`invalid shape: must be one of ${Object.keys(SHAPES)}, got ${name}`)
@@ -229,16 +231,17 @@ for (const name of process.env.EPAXOS_SHAPES?.split(',') ?? sized(Object.keys(SH
   await LiveCluster.use({ flags }, async (cluster) => {
     const { data, peaks, retries } = await measure(cluster, shape)
     const bound = Math.round(1.5 * data + 150)
-    rows[name] = {
+    rows.push({
+      shape: name,
       data,
       ...peaks,
       bound,
       retries,
       seconds: Math.round((performance.now() - sinceMs) / 1000),
-    }
+    })
     if (Math.max(...Object.values(peaks)) > bound) process.exitCode = 1
   })
 }
 console.log(`Peak anonymous memory of a replica in MiB, on Node ${process.versions.node}`)
-console.table(rows)
+printTable(rows)
 if (process.exitCode === 1) console.error('a replica has exceeded the bound')

@@ -14,6 +14,7 @@ import { APPLICATIONS } from '../comparisons/drivers/redis.ts'
 import { sized } from '../harness/part.ts'
 import { type Replicas, startReplicas } from '../harness/replicas.ts'
 import { MedianRows, ROOT } from '../harness/result.ts'
+import { printTable } from '../harness/table.ts'
 
 /** The part of ioredis that is used here. It is not a dependency of the project, so its own types may be absent. */
 interface ClusterClient {
@@ -104,7 +105,7 @@ try {
     }
   }
   add('MB of data in the fullest replica', await dataMb(whole), await dataMb(split))
-  console.table(table.rows)
+  printTable(table.rows)
   console.log(`- Durable writes of ${VALUE.length} bytes to ${KEYS} random keys, on three replicas per cluster.`)
   console.log(`- CPU figures are medians of ${PAIRS} pairs of turns of ${TURN_SECONDS} s, after one pair for warm-up.`)
 } finally {

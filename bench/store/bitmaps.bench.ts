@@ -7,6 +7,7 @@ import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { sized } from '../harness/part.ts'
+import { printTable } from '../harness/table.ts'
 
 const BYTES = 1_000_000
 const ROUNDS = sized(7, 1)
@@ -45,4 +46,6 @@ const cases = [
   [14, 0, sized(20_000, 100)],
   [14, 1e9, sized(20_000, 100)],
 ] as const
-console.table(cases.map(([format, firstBit, calls]) => ({ format, firstBit, cpuUs: measure(format, firstBit, calls) })))
+printTable(
+  cases.map(([format, firstBit, calls]) => ({ format, firstBit, cpuMicros: measure(format, firstBit, calls) })),
+)

@@ -15,6 +15,7 @@ import { MAX_PAGE_KEYS, pageCommand, readPage, readScan, scanCommand } from '../
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { freePorts } from '../../test/support/ports.ts'
 import { sized } from '../harness/part.ts'
+import { printTable } from '../harness/table.ts'
 
 const KEYS = Number(process.env.BENCH_KEYS ?? sized(1_000_000, 10_000))
 const PAGE = MAX_PAGE_KEYS
@@ -49,7 +50,7 @@ const rows = [{ what: 'the first page', keys: 1, ...first }]
 rows.push({ what: 'all pages', keys: 0, ...(await watched(readAll)) })
 rows.push({ what: 'a scan', keys: 0, ...(await watched(scanAll)) })
 const withUs = put(KEYS + MORE, MORE)
-console.table(rows.map((row) => ({ ...row, keys: row.result })).map(({ result, ...row }) => row))
+printTable(rows.map((row) => ({ ...row, keys: row.result })).map(({ result, ...row }) => row))
 console.log(
   `${bytes.toFixed(1)} bytes per key; a new key takes ${withUs.toFixed(2)} µs, and ${withoutUs.toFixed(2)} before`,
 )

@@ -16,7 +16,7 @@ const RUN = [process.execPath, ...process.execArgv, join(import.meta.dirname, '.
 const LATENCIES = ['what', 'site', 'paperMs', 'medianMs', 'p99Ms', 'hastyMedianMs', 'hastyP99Ms']
 const FIGURES = [
   ...['commandsPerSecond', 'p50Ms', 'p90Ms', 'p99Ms', 'p999Ms', 'p9999Ms', 'maxMs', 'readsP50Ms', 'readsP99Ms'],
-  ...['cpuMicrosPerCommand', 'fastPathRatio', 'failed'],
+  ...['cpuMicrosPerCommand', 'machineCpuPercent', 'fastPathRatio', 'failed'],
 ]
 
 const AT_SITE = ['site', 'requests', 'failed', 'p50Ms', 'p99Ms']
@@ -29,13 +29,13 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     dependencies: ['engine', 'keysPerInstance', 'keys', 'inFlight', 'nsPerKey'],
     order: ['engine', 'keysPerInstance', 'keys', 'inFlight', 'component', 'nsPerEdge'],
   },
-  codec: { codec: ['what', 'work', 'ns'] },
+  codec: { codec: ['what', 'work', 'meanNs'] },
   storage: {
     writes: [
       ...['journal', 'valueBytes', 'inFlight', 'valuesPerSecond', 'mbPerSecond'],
       ...['p50Ms', 'p99Ms', 'p999Ms', 'cpuMicrosPerValue'],
     ],
-    reads: ['journal', 'valueBytes', 'values', 'ms', 'mbPerSecond'],
+    reads: ['journal', 'valueBytes', 'values', 'replayMs', 'mbPerSecond'],
   },
   wan: {
     writes: ['sites', 'from', 'conflictsPercent', 'decidedMs', 'acknowledgedMs', 'acknowledgedP99Ms'],
@@ -104,7 +104,10 @@ const testOf = (part: string) => requiring(test, ...(REQUIREMENTS[part] ?? []))
 test('the default run measures the engines, the codec, both journals and a cluster, with only Node', async () => {
   const { code, stdout, stderr } = await new Cli(['--smoke'], { env: { PATH: '' } }, RUN).exited()
   assert.is(code, 0, stderr)
-  assert.match(stdout, /jsRatio.*referenceRatio.*PreAccept.*'lmdb'.*'file'.*'saturation'/s)
+  assert.match(stdout, /JS ratio.*reference ratio.*PreAccept.*lmdb.*file.*machine CPU %/s)
+  assert.match(stdout, /\n1 in flight.*\n100 in flight.*\n1,000 in flight.*\n1,000\/s/)
+  assert.match(stdout, /\n# summary.*\n\n(.*\d.*\.\n){5}$/)
+  assert.not(/NaN|undefined|'|\(index\)/.test(stdout), stdout)
 })
 
 // The parts are found on disk, so a new one is run without being listed here.

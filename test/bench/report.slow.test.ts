@@ -1,10 +1,13 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { findHalfLoad } from '../../bench/cluster/open-loop.ts'
 import { edgesOf } from '../../bench/components/engine-work.ts'
-import { median, type PartResult } from '../../bench/harness/result.ts'
+import { median, type PartResult, type Row } from '../../bench/harness/result.ts'
+import { tableLines, words } from '../../bench/harness/table.ts'
 import { longestGap } from '../../bench/regions/loads.ts'
+import { briefSummary } from '../../bench/report/brief-summary.ts'
 import { drawChart, scaleOf, shown } from '../../bench/report/chart.ts'
-import { reportPage, words } from '../../bench/report/page.ts'
+import { reportPage } from '../../bench/report/page.ts'
 import { drawRegions } from '../../bench/report/regions-chart.ts'
 
 const test = suite('the report of the benchmarks')
@@ -98,6 +101,49 @@ test('axes have round numbers around the values', () => {
     'p99.9 ms',
     'CPU µs per command',
     'reads %',
+  ])
+})
+
+test('a table has units in its headings, aligns numbers right, and shows a dash for a missing figure', () => {
+  const rows = [
+    { load: 'low', mbPerSecond: 0.0125, 'peak, MiB': null },
+    { load: 'saturation', mbPerSecond: 120_000, 'peak, MiB': 7 },
+  ]
+  assert.equal(tableLines(rows), [
+    'load           MB/s  peak, MiB',
+    '----------  -------  ---------',
+    'low          0.0125          –',
+    'saturation  120,000          7',
+  ])
+})
+
+test('half load is half of the last rate before commands queue, fall behind or fail', async () => {
+  const halfLoad = (overloadedAt: number, overload: Row) =>
+    findHalfLoad(async (rate) => {
+      assert.ok(rate <= overloadedAt, 'the search continues after an overload')
+      return { commandsPerSecond: rate, p50Ms: 2 + rate / 1000, failed: 0, ...(rate === overloadedAt && overload) }
+    })
+  assert.is(await halfLoad(4000, { p50Ms: 7 }), 1000)
+  assert.is(await halfLoad(2000, { commandsPerSecond: 1800 }), 500)
+  assert.is(await halfLoad(1000, { failed: 1 }), 250)
+  assert.is(await halfLoad(125, { commandsPerSecond: 0, p50Ms: null }), 62.5)
+})
+
+test('the summary of the default run says if the fixed rate was not sustained', () => {
+  const atFixedRate = (change: Row) => {
+    const row = { commandsPerSecond: 990, p50Ms: 4, p99Ms: 9, failed: 0 }
+    const tables = { durableWrites: [row, row, row, { ...row, ...change }] }
+    const lines = briefSummary([
+      { ...cluster, tables },
+      { ...result, part: 'engine' },
+    ])
+    return lines[2]?.split(': ')[1]
+  }
+  assert.equal([{}, { commandsPerSecond: 700 }, { failed: 3 }, { commandsPerSecond: 0 }].map(atFixedRate), [
+    'median 4 ms, p99 9 ms.',
+    'not sustained, 700 durable writes/s, median 4 ms, p99 9 ms.',
+    'not sustained, 990 durable writes/s, median 4 ms, p99 9 ms, 3 failed.',
+    'not sustained, 0 durable writes/s, none completed.',
   ])
 })
 
