@@ -11,14 +11,17 @@ import { fileURLToPath } from 'node:url'
 import { hashOf } from './hash.mjs'
 import { livePage } from './live-page.mjs'
 import { playgroundPage } from './playground/page.mjs'
+import { reachableFrom } from './reachable.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const dist = join(root, 'dist')
 
 const SOURCES = [
   ...['src', 'package-lock.json', 'tsconfig.json', 'tsconfig.build.json'],
-  ...['scripts/build.mjs', 'scripts/bundle-program.mjs', 'scripts/live-page.mjs', 'scripts/playground'],
+  ...['build.mjs', 'bundle.mjs', 'reachable.mjs', 'live-page.mjs', 'playground'].map((name) => `scripts/${name}`),
 ]
+
+const ENTRY_POINTS = ['index', 'client/index', 'consensus/index', 'core/index', 'core/engine/index', 'testing/index']
 
 const engine = join(root, 'src/core/engine/generated/engine-wasm.ts')
 if (!existsSync(engine) || !readFileSync(engine, 'utf8').includes(hashOf(['assembly', 'asconfig.json']))) {
@@ -59,29 +62,29 @@ async function told(name, make) {
 
 /** Builds them side by side. If one fails, it still waits for the other, which writes to the same directory. */
 async function buildBoth(folder) {
-  const builds = [buildLibrary(folder), buildProgram(folder)]
+  const builds = [buildDeclarations(folder), buildCode(folder)]
   await Promise.allSettled(builds)
   await Promise.all(builds)
 }
 
-async function buildProgram(folder) {
+async function buildCode(folder) {
   // Loading the bundler would delay every start that has nothing to build.
-  const { bundleProgram } = await import('./bundle-program.mjs')
+  const { bundle } = await import('./bundle.mjs')
   const [live, playground] = await Promise.all([
     livePage(root),
     playgroundPage(root),
-    bundleProgram(root, join(folder, 'cli')),
+    bundle(root, ENTRY_POINTS, folder),
   ])
   mkdirSync(join(folder, 'pages'))
   writeFileSync(join(folder, 'pages/live.html'), live)
   writeFileSync(join(folder, 'pages/playground.html'), playground)
-}
-
-async function buildLibrary(folder) {
-  await run('node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--outDir', folder)
-  dropHiddenTypes(folder)
   const [, base64] = /engineWasm: string =\s+'(.+)'/.exec(readFileSync(engine, 'utf8'))
   writeFileSync(join(folder, 'engine.wasm'), Buffer.from(base64, 'base64'))
+}
+
+async function buildDeclarations(folder) {
+  await run('node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--outDir', folder)
+  dropHiddenTypes(folder)
   // The import is a compiled module in workerd, where it is needed.
   const declaration = 'declare const compiled: WebAssembly.Module\nexport default compiled\n'
   writeFileSync(join(folder, 'engine.wasm.d.ts'), declaration)
@@ -89,18 +92,10 @@ async function buildLibrary(folder) {
 
 /** Keeps only the declarations that are reachable from the entry points: the others cannot be imported. */
 function dropHiddenTypes(folder) {
-  const seen = new Set()
-  const visit = (path) => {
-    if (seen.has(path)) return
-    seen.add(path)
-    const names = readFileSync(path, 'utf8').matchAll(/['"](\.\.?\/[^'"]+)\.[jt]s['"]/g)
-    for (const [, name] of names) visit(join(dirname(path), `${name}.d.ts`))
-  }
-  for (const name of ['index', 'client/index', 'consensus/index', 'core/index', 'core/engine/index', 'testing/index'])
-    visit(join(folder, `${name}.d.ts`))
+  const kept = reachableFrom(ENTRY_POINTS.map((name) => join(folder, `${name}.d.ts`)))
   for (const name of readdirSync(folder, { recursive: true })) {
     const path = join(folder, name)
-    if (name.endsWith('.d.ts') && !seen.has(path)) rmSync(path)
+    if (name.endsWith('.d.ts') && !kept.has(path)) rmSync(path)
   }
 }
 

@@ -1,6 +1,6 @@
-import { readdirSync } from 'node:fs'
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { readdirSync, readFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { build } from 'esbuild'
 import { suite } from 'uvu'
@@ -18,6 +18,8 @@ import { rejects } from './support/throws.ts'
 const test = suite('the exports of the package')
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
+
+const ENTRY_POINTS = ['', 'client/', 'consensus/', 'core/', 'core/engine/', 'testing/'].map((path) => `${path}index.js`)
 
 const ERRORS = ['CommandError', 'EpaxosError', 'ErrorCode']
 const CONSENSUS = [
@@ -47,10 +49,11 @@ function assertExports(module: object, names: readonly string[]): void {
   assert.equal(Object.keys(module).sort(), [...names].sort())
 }
 
-/** Returns the built modules that importing the entry point can load, statically or dynamically. */
-async function modulesOf(entryPoint: string): Promise<string[]> {
+/** Returns the built files that importing the entry points can load, statically or dynamically, with their imports. */
+async function filesOf(...entryPoints: string[]) {
   const { metafile } = await build({
-    entryPoints: [fileURLToPath(new URL(`../dist/${entryPoint}`, import.meta.url))],
+    entryPoints: entryPoints.map((entryPoint) => join(ROOT, 'dist', entryPoint)),
+    outdir: 'unwritten',
     absWorkingDir: ROOT,
     bundle: true,
     packages: 'external',
@@ -59,8 +62,16 @@ async function modulesOf(entryPoint: string): Promise<string[]> {
     write: false,
     metafile: true,
   })
-  return Object.keys(metafile.inputs)
+  return metafile.inputs
 }
+
+/** Returns the source modules in those files. The build starts each with a comment that names it. */
+async function modulesOf(...entryPoints: string[]): Promise<string[]> {
+  const texts = Object.keys(await filesOf(...entryPoints)).map((path) => readFileSync(join(ROOT, path), 'utf8'))
+  return texts.flatMap((text) => text.match(/(?<=^\/\/ src\/).+\.ts$/gm) ?? [])
+}
+
+const importBuilt = (entryPoint: string) => import(pathToFileURL(join(ROOT, 'dist', entryPoint)).href)
 
 test('each entry point exports exactly these values', () => {
   assertExports(consensus, CONSENSUS)
@@ -91,14 +102,57 @@ test('each entry point exports exactly these values', () => {
 })
 
 test('epaxos/consensus loads no module of the store, the server or Lua', async () => {
-  const outside = (paths: string[]) => paths.filter((path) => !/^dist\/(core|consensus)\//.test(path))
+  const outside = (paths: string[]) => paths.filter((path) => !/^(core|consensus)\//.test(path))
   const library = await modulesOf('consensus/index.js')
-  assert.ok(library.includes('dist/consensus/node/replica.js'))
+  assert.ok(library.includes('consensus/node/replica.ts'))
   assert.equal(outside(library), [])
   // The same check finds all three in the main entry point.
   const rest = outside(await modulesOf('index.js'))
-  for (const path of ['store/key-value/machine.js', 'server/http/server.js', 'store/scripting/lua/interpreter.js']) {
-    assert.ok(rest.includes(`dist/${path}`), path)
+  for (const path of ['store/key-value/machine.ts', 'server/http/server.ts', 'store/scripting/lua/interpreter.ts']) {
+    assert.ok(rest.includes(path), path)
+  }
+})
+
+test('the built library has each module once, and no file that its entry points do not load', async () => {
+  const modules = await modulesOf(...ENTRY_POINTS)
+  assert.equal(modules, [...new Set(modules)])
+  const built = readdirSync(join(ROOT, 'dist'), { recursive: true, encoding: 'utf8' })
+  const library = built.filter((path) => path.endsWith('.js') && dirname(path) !== 'cli')
+  const loaded = Object.keys(await filesOf(...ENTRY_POINTS))
+  assert.equal(library.map((path) => join('dist', path)).sort(), loaded.map((path) => join(path)).sort())
+})
+
+test('the built library does not import node:http, which would load undici', async () => {
+  const imported = Object.values(await filesOf(...ENTRY_POINTS)).flatMap(({ imports }) =>
+    imports.map(({ path }) => path),
+  )
+  assert.ok(imported.includes('node:net'))
+  assert.not.ok(imported.includes('node:http'))
+})
+
+test('the built entry points share their classes, and keep the names of their functions', async () => {
+  const built = await Promise.all(ENTRY_POINTS.map(importBuilt))
+  const all = Object.assign({}, ...built)
+  for (const [name, value] of built.flatMap((exports) => Object.entries(exports))) {
+    if (typeof value === 'function') assert.is(value.name, name)
+    if (name !== 'Replica') assert.is(value, all[name], name)
+  }
+  assert.is(Object.getPrototypeOf(built[0].Replica), all.Replica)
+  const { stack } = await all.loadEngine({ replicas: 0 }).catch((error: Error) => error)
+  assert.match(stack, /at checkReplicas .*at \S*loadEngine /s)
+})
+
+test('a replica of the built library serves the dashboard', async () => {
+  const { KeyValueStore, Replica, serveClients }: typeof epaxos = await importBuilt('index.js')
+  const peers = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
+  const replica = await Replica.open({ id: 0, peers, durability: 'memory', machine: new KeyValueStore() })
+  const server = await serveClients(replica, { host: '127.0.0.1', port: 0 })
+  try {
+    const page = await (await fetch(`http://127.0.0.1:${server.port}/`)).text()
+    assert.ok(page === readFileSync(join(ROOT, 'dist/pages/live.html'), 'utf8'), page.slice(0, 200))
+  } finally {
+    await server.close()
+    await replica.close()
   }
 })
 

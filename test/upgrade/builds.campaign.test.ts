@@ -92,7 +92,7 @@ test('the commit of each release is recorded in commits.ts', () => {
 for (const [version, commit] of Object.entries(RELEASE_COMMITS)) {
   scenario(`rolling: from ${version} to the working tree, and back`, async () => {
     const release = buildOf(commit)
-    assert.is((await release.load<{ VERSION: string }>('consensus/base/version.js')).VERSION, version)
+    assert.is((await release.loadSources<{ VERSION: string }>('consensus/base/version.ts')).VERSION, version)
     await rollingUpgrade(release, WORKING_TREE.program, FORMAT_VERSION)
   })
 

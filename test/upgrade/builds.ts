@@ -1,11 +1,16 @@
 import { spawnSync } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import { build } from 'esbuild'
 
 const ROOT = join(import.meta.dirname, '../..')
 
 const NPM_FLAGS = ['--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund']
+
+/** What remains of a commit after it is built. */
+const KEPT = ['dist', 'src', 'node_modules', 'package.json']
 
 /** The start of a command line that runs `epaxos`. */
 export type Program = readonly string[]
@@ -13,8 +18,13 @@ export type Program = readonly string[]
 /** A built package. */
 export interface Build {
   readonly program: Program
-  /** Imports a module by its path below `dist/`. */
+  /** Imports an entry point by its path below `dist/`. */
   load<Module>(path: string): Promise<Module>
+  /**
+   * Returns all exports of these modules, which are given by their paths below `src/`. It reaches what the bundled
+   * entry points hide. The modules share their imports with each other, but not with the result of {@link load}.
+   */
+  loadSources<Exports>(...paths: string[]): Promise<Exports>
 }
 
 export const WORKING_TREE = buildIn(ROOT)
@@ -23,7 +33,17 @@ function buildIn(folder: string): Build {
   return {
     program: [process.execPath, join(folder, 'dist/cli/main.js')],
     load: (path) => import(pathToFileURL(join(folder, 'dist', path)).href),
+    loadSources: (...paths) => importSources(folder, paths),
   }
+}
+
+async function importSources<Exports>(folder: string, paths: readonly string[]): Promise<Exports> {
+  const contents = paths.map((path) => `export * from './src/${path}'`).join('\n')
+  // The bundle is below the build, so that it imports the packages of that build.
+  const outfile = join(folder, 'build', `sources-${randomUUID()}.js`)
+  const stdin = { contents, resolveDir: folder }
+  await build({ stdin, outfile, bundle: true, format: 'esm', platform: 'node', packages: 'external' })
+  return import(pathToFileURL(outfile).href).finally(() => rmSync(outfile))
 }
 
 /**
@@ -36,7 +56,8 @@ export function buildOf(commit: string): Build {
   if (spawnSync('git', ['merge-base', '--is-ancestor', commit, 'HEAD'], { cwd: ROOT }).status !== 0)
     throw new Error(`commit ${commit} not found in the history of HEAD: use a full clone, or run git fetch --unshallow`)
   const folder = join(ROOT, 'build/commits', commit)
-  if (existsSync(folder)) return buildIn(folder)
+  if (KEPT.every((name) => existsSync(join(folder, name)))) return buildIn(folder)
+  rmSync(folder, { recursive: true, force: true })
   mkdirSync(dirname(folder), { recursive: true })
   const fresh = mkdtempSync(`${folder}-`)
   try {
@@ -46,7 +67,7 @@ export function buildOf(commit: string): Build {
     run(fresh, 'npm', 'run', 'build')
     run(fresh, 'npm', 'prune', '--omit', 'dev', ...NPM_FLAGS)
     for (const name of readdirSync(fresh)) {
-      if (!['dist', 'node_modules', 'package.json'].includes(name)) rmSync(join(fresh, name), { recursive: true })
+      if (!KEPT.includes(name)) rmSync(join(fresh, name), { recursive: true })
     }
     renameSync(fresh, folder)
   } finally {

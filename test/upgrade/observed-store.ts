@@ -13,14 +13,13 @@ export const OWN_PARTS = { KeyValueStore, ResultBuffer, FootprintBuilder, meter 
 
 export type Parts = typeof OWN_PARTS
 
-export async function partsOf(build: Build): Promise<Parts> {
-  const paths = [
-    'embedded/key-value-store',
-    'consensus/execution/result-buffer',
-    'core/engine/footprint',
-    'store/base/meter',
-  ]
-  return Object.assign({}, ...(await Promise.all(paths.map((path) => build.load(`${path}.js`)))))
+export function partsOf(build: Build): Promise<Parts> {
+  return build.loadSources(
+    'embedded/key-value-store.ts',
+    'consensus/execution/result-buffer.ts',
+    'core/engine/footprint.ts',
+    'store/base/meter.ts',
+  )
 }
 
 const JSON_COMMANDS: JsonCommands = {

@@ -12,9 +12,19 @@ import { Cli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { buildOf, WORKING_TREE } from './builds.ts'
 
+type Sources = typeof import('../../src/index.ts') &
+  typeof import('../../src/consensus/node/base/requests.ts') &
+  typeof import('../../src/consensus/execution/groups.ts') &
+  typeof import('../../src/consensus/execution/results.ts')
+
 const [commit] = process.argv.slice(2)
-const { load, program } = commit === undefined ? WORKING_TREE : buildOf(commit)
-const epaxos = await load<typeof import('../../src/index.ts')>('index.js')
+const { load, loadSources, program } = commit === undefined ? WORKING_TREE : buildOf(commit)
+const epaxos = await loadSources<Sources>(
+  'index.ts',
+  'consensus/node/base/requests.ts',
+  'consensus/execution/groups.ts',
+  'consensus/execution/results.ts',
+)
 const { connect } = await load<typeof import('../../src/client/index.ts')>('client/index.js')
 
 /** The TTL of a key and a lock that are in the backup, and have expired when it is restored. */
@@ -43,11 +53,7 @@ const COMMANDS = [
 
 /** Opens a session as the client library does, and returns the name that the replica has assigned to it. */
 async function openSession(replica: Replica): Promise<Uint8Array> {
-  const [{ requestsOf }, { encodeOpen }, { onlyResult }] = await Promise.all([
-    load<typeof import('../../src/consensus/node/base/requests.ts')>('consensus/node/base/requests.js'),
-    load<typeof import('../../src/consensus/execution/groups.ts')>('consensus/execution/groups.js'),
-    load<typeof import('../../src/consensus/execution/results.ts')>('consensus/execution/results.js'),
-  ])
+  const { requestsOf, encodeOpen, onlyResult } = epaxos
   return await new Promise((resolve, reject) => {
     requestsOf(replica).submit(encodeOpen(), (response) => {
       if (response.outcome === 'done') resolve(Uint8Array.from(onlyResult(response.results)))

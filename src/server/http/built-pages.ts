@@ -5,6 +5,6 @@
 export function builtPages(name: 'live' | 'playground'): URL[] {
   const here: string | undefined = import.meta.url
   if (here === undefined) return []
-  // The paths start in dist/cli, dist/server/http and src/server/http.
-  return ['../pages', '../../pages', '../../../dist/pages'].map((folder) => new URL(`${folder}/${name}.html`, here))
+  // The paths start in dist, dist/cli and src/server/http.
+  return ['pages', '../pages', '../../../dist/pages'].map((folder) => new URL(`${folder}/${name}.html`, here))
 }
