@@ -1,10 +1,10 @@
 /**
- * Builds the release artifacts in build/release: the package, its checksum, an SBOM and the release notes. Checks the
- * tree and the package first. It publishes nothing, but prints the commands to do so.
+ * Builds the release artifacts in build/release: the three packages, their checksums, an SBOM and the release notes.
+ * Checks the tree and the packages. It publishes nothing, but prints the commands to do so.
  */
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -16,7 +16,6 @@ const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 const folder = join(root, 'build/release')
 const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
 const { name, version } = manifest
-const tarball = `${name}-${version}.tgz`
 
 const changed = output('git', 'status', '--porcelain')
 if (changed !== '') fail(`commit or remove this first:\n${changed}`)
@@ -31,21 +30,27 @@ run('npm', 'run', 'check')
 rmSync(folder, { recursive: true, force: true })
 mkdirSync(folder, { recursive: true })
 run('npm', 'pack', '--silent', '--pack-destination', folder)
-const hash = createHash('sha256').update(readFileSync(join(folder, tarball)))
-writeFileSync(join(folder, 'SHA256SUMS'), `${hash.digest('hex')}  ${tarball}\n`)
+run(process.execPath, 'scripts/pack-subsets.mjs', folder)
+const tarballs = readdirSync(folder).sort()
+writeFileSync(join(folder, 'SHA256SUMS'), tarballs.map(checksumLine).join(''))
 writeFileSync(join(folder, 'sbom.json'), sbom())
 writeFileSync(join(folder, 'notes.md'), notes)
-process.env.EPAXOS_TARBALL = join(folder, tarball)
+process.env.EPAXOS_TARBALLS = folder
 run('npm', 'test', '--', 'cli/pack')
 const isAudited = spawnSync('npm', ['audit', '--omit', 'dev'], { cwd: root, stdio: 'inherit' }).status === 0
 
 console.log(`
-build/release has ${tarball}, SHA256SUMS, sbom.json and notes.md. Nothing is published. To do that:
+build/release has the tarballs, SHA256SUMS, sbom.json and notes.md. Nothing is published. To do that:
 ${isAudited ? '' : '\n  npm audit --omit dev      # it found something, or did not work here: look at that first'}
   git tag v${version} && git push origin v${version}
-  npm publish build/release/${tarball}
+${tarballs.map((tarball) => `  npm publish ./build/release/${tarball}`).join('\n')}
 
-Put the four files beside the tag, with notes.md as its text. Record the commit in test/upgrade/commits.ts.`)
+Put all these files beside the tag, with notes.md as its text. Record the commit in test/upgrade/commits.ts.`)
+
+function checksumLine(tarball) {
+  const hash = createHash('sha256').update(readFileSync(join(folder, tarball)))
+  return `${hash.digest('hex')}  ${tarball}\n`
+}
 
 /** Returns the section of docs/changes.md for a version, with links relative to the repository root. */
 function notesOf(wanted) {

@@ -1,8 +1,12 @@
-/** Follows the README with the installed package. `EPAXOS_TARBALL` names it; by default the working tree is packed. */
+/**
+ * Follows the README with the installed package. `EPAXOS_TARBALLS` names the directory of its tarball; by default the
+ * working tree is packed.
+ */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { delimiter, dirname, join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { VERSION } from '../../src/consensus/base/version.ts'
 import { blocksOf } from '../docs/page.ts'
 import { Cli, withFolder } from '../support/cli.ts'
 import { outputOf } from '../support/installed.ts'
@@ -16,10 +20,6 @@ const ROOT = join(import.meta.dirname, '../..')
 
 const blocks = blocksOf(readFileSync(join(ROOT, 'README.md'), 'utf8'))
 const blockWith = (word: string) => blocks.find(({ text }) => text.includes(word))?.text as string
-
-async function pack(folder: string): Promise<string> {
-  return join(folder, await outputOf(ROOT, ['npm', 'pack', '--silent', '--pack-destination', folder]))
-}
 
 for (const version of [20, 24]) {
   const withPrograms = requiring(test, 'curl', 'Node 20 and 24')
@@ -35,7 +35,9 @@ for (const version of [20, 24]) {
       }
       assert.match(await run('node --version'), `v${version}.`)
       writeFileSync(join(cwd, 'package.json'), '{}')
-      const tarball = process.env.EPAXOS_TARBALL ?? (await pack(cwd))
+      const tarballs = process.env.EPAXOS_TARBALLS ?? cwd
+      if (tarballs === cwd) await outputOf(ROOT, ['npm', 'pack', '--silent', '--pack-destination', cwd])
+      const tarball = join(tarballs, `epaxos-${VERSION}.tgz`)
       await run(`npm install --prefer-offline --ignore-scripts --no-audit --no-fund '${tarball}'`)
 
       const port = await reservePortRange(10)
