@@ -3,7 +3,7 @@
  * hundreds of modules than to compile their code. Nothing is minified, so stack traces name the functions.
  *
  * V8 inlines a top-level constant only if it is declared with `const`, and is neither imported nor exported by an ES
- * module. So the command is CommonJS, and Rollup writes the files: the bundles of esbuild declare everything with `var`.
+ * module. So the command is CommonJS, and Rollup writes the files: esbuild's bundles declare everything with `var`.
  */
 import { chmodSync, writeFileSync } from 'node:fs'
 import { isAbsolute, join, relative, sep } from 'node:path'

@@ -5,6 +5,7 @@ import { gzipSync } from 'node:zlib'
 import { build } from 'esbuild'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { reachableFrom } from '../scripts/reachable.mjs'
 import * as client from '../src/client/index.ts'
 import * as consensus from '../src/consensus/index.ts'
 import * as engine from '../src/core/engine/index.ts'
@@ -49,27 +50,16 @@ function assertExports(module: object, names: readonly string[]): void {
   assert.equal(Object.keys(module).sort(), [...names].sort())
 }
 
-/** Returns the built files that importing the entry points can load, statically or dynamically, with their imports. */
-async function filesOf(...entryPoints: string[]) {
-  const { metafile } = await build({
-    entryPoints: entryPoints.map((entryPoint) => join(ROOT, 'dist', entryPoint)),
-    outdir: 'unwritten',
-    absWorkingDir: ROOT,
-    bundle: true,
-    packages: 'external',
-    platform: 'node',
-    format: 'esm',
-    write: false,
-    metafile: true,
-  })
-  return metafile.inputs
+/** Returns the built files that importing the entry points can load, statically or dynamically. */
+const filesOf = (...entryPoints: string[]) => [...reachableFrom(entryPoints.map((path) => join(ROOT, 'dist', path)))]
+
+/** Returns the matches of a global pattern in those files. */
+function matchesIn(entryPoints: string[], pattern: RegExp): string[] {
+  return filesOf(...entryPoints).flatMap((path) => readFileSync(path, 'utf8').match(pattern) ?? [])
 }
 
 /** Returns the source modules in those files. The build starts each with a comment that names it. */
-async function modulesOf(...entryPoints: string[]): Promise<string[]> {
-  const texts = Object.keys(await filesOf(...entryPoints)).map((path) => readFileSync(join(ROOT, path), 'utf8'))
-  return texts.flatMap((text) => text.match(/(?<=^\/\/ src\/).+\.ts$/gm) ?? [])
-}
+const modulesOf = (...entryPoints: string[]) => matchesIn(entryPoints, /(?<=^\/\/ src\/).+\.ts$/gm)
 
 const importBuilt = (entryPoint: string) => import(pathToFileURL(join(ROOT, 'dist', entryPoint)).href)
 
@@ -101,31 +91,28 @@ test('each entry point exports exactly these values', () => {
   ])
 })
 
-test('epaxos/consensus loads no module of the store, the server or Lua', async () => {
+test('epaxos/consensus loads no module of the store, the server or Lua', () => {
   const outside = (paths: string[]) => paths.filter((path) => !/^(core|consensus)\//.test(path))
-  const library = await modulesOf('consensus/index.js')
+  const library = modulesOf('consensus/index.js')
   assert.ok(library.includes('consensus/node/replica.ts'))
   assert.equal(outside(library), [])
   // The same check finds all three in the main entry point.
-  const rest = outside(await modulesOf('index.js'))
+  const rest = outside(modulesOf('index.js'))
   for (const path of ['store/key-value/machine.ts', 'server/http/server.ts', 'store/scripting/lua/interpreter.ts']) {
     assert.ok(rest.includes(path), path)
   }
 })
 
-test('the built library has each module once, and no file that its entry points do not load', async () => {
-  const modules = await modulesOf(...ENTRY_POINTS)
+test('the built library has each module once, and no file that its entry points do not load', () => {
+  const modules = modulesOf(...ENTRY_POINTS)
   assert.equal(modules, [...new Set(modules)])
   const built = readdirSync(join(ROOT, 'dist'), { recursive: true, encoding: 'utf8' })
   const library = built.filter((path) => path.endsWith('.js') && dirname(path) !== 'cli')
-  const loaded = Object.keys(await filesOf(...ENTRY_POINTS))
-  assert.equal(library.map((path) => join('dist', path)).sort(), loaded.map((path) => join(path)).sort())
+  assert.equal(library.map((path) => join(ROOT, 'dist', path)).sort(), filesOf(...ENTRY_POINTS).sort())
 })
 
-test('the built library does not import node:http, which would load undici', async () => {
-  const imported = Object.values(await filesOf(...ENTRY_POINTS)).flatMap(({ imports }) =>
-    imports.map(({ path }) => path),
-  )
+test('the built library does not import node:http, which would load undici', () => {
+  const imported = matchesIn(ENTRY_POINTS, /(?<=\b(?:from |import |import\()['"])node:\w+/g)
   assert.ok(imported.includes('node:net'))
   assert.not.ok(imported.includes('node:http'))
 })

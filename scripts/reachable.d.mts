@@ -1,0 +1,1 @@
+export function reachableFrom(paths: readonly string[]): Set<string>
