@@ -87,7 +87,14 @@ test('the young generation grows to 32 MiB and no further, unless the operator h
     }
     console.log(mib)`
   const youngMib = (flags: string[], options = '') => {
-    const args = [...process.execArgv, '--no-allocation-site-pretenuring', ...flags, '--input-type=module', '--eval', code]
+    const args = [
+      ...process.execArgv,
+      '--no-allocation-site-pretenuring',
+      ...flags,
+      '--input-type=module',
+      '--eval',
+      code,
+    ]
     const env = { ...process.env, NODE_OPTIONS: `${process.env.NODE_OPTIONS ?? ''} ${options}` }
     const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000, env })
     assert.is(stderr, '')
