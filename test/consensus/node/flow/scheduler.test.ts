@@ -244,6 +244,8 @@ test('after a large reply, waiting connections are accepted for twice the time t
   const reader = new Share(scheduler)
   reader.ask(LONG_BYTES, () => {})
   const charge = reader.submitted(LONG_BYTES, 1)
+  // The response comes in a later iteration than the turn.
+  for (const action of due.splice(0)) action()
   new Share(scheduler).ask(LONG_BYTES, () => {
     turnMs = nowMs
   })
