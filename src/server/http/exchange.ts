@@ -145,7 +145,8 @@ export class HttpConnection {
   take(reply: HttpReply): void {
     // Node retains even an ignored request, until the connection closes.
     reply.hold(headBytes(reply.request))
-    if (this.ended) return stopParser(this.#socket)
+    // A parse error would destroy a socket that lingers so that its last response is not reset.
+    if (this.ended) return this.#socket.writable ? stopParser(this.#socket) : undefined
     this.#readMs = performance.now()
     reply.request.on('error', () => {})
     reply.response.on('error', () => {})

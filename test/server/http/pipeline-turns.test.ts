@@ -89,6 +89,27 @@ test('the requests behind the last response of a connection are not parsed, sinc
   assert.equal([received.match(/(?<=HTTP\/1.1 )\d+/g), parsed], [['429'], 2])
 })
 
+test('a refused connection lingers although its client pipelines', async () => {
+  const { budget } = new FakeRequests(0)
+  let [parsed, errors] = [0, 0]
+  let connection: HttpConnection
+  const server = createServer((request, response) => {
+    parsed++
+    connection.take(new HttpReply(request, response, connection, false))
+  })
+  server.on('clientError', () => errors++)
+  server.on('connection', (socket) => {
+    connection = new HttpConnection(socket, budget, () => {})
+    connection.fail(bad('refused'))
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const socket = connect((server.address() as AddressInfo).port, '127.0.0.1').resume()
+  socket.write(GET.repeat(3))
+  await until(() => parsed + errors >= 2, 'the requests')
+  await once(server.close(), 'close')
+  assert.equal([parsed, errors], [3, 0])
+})
+
 test('the requests of a closed connection are aborted without stack traces, and later errors have them', async () => {
   const { budget } = new FakeRequests(0)
   const stacks: (string | undefined)[] = []
