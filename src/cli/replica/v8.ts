@@ -31,8 +31,8 @@ const NO_REDUCER = '--memory-reducer-gc-count=0'
 const STARTUP_MS = 7000
 
 /**
- * The young generation consists of two semi-spaces, which V8 doubles under load: on Node.js 24 up to 64 MiB each.
- * Without the memory reducer, the process keeps those pages. Half of this size doubles the 99.9th percentile latency.
+ * The young generation consists of two semi-spaces, which V8 doubles under load. Before Node.js 24 it stops here too.
+ * Without the memory reducer, the process keeps their pages. A smaller limit raises the tail latency.
  */
 const MAX_SEMI_SPACE_BYTES = 16 << 20
 
@@ -54,9 +54,9 @@ const CHECK_INTERVAL_MS = 10_000
 export function tuneV8(dataBytes: () => number, checkIntervalMs = CHECK_INTERVAL_MS): void {
   if (!TESTED_MAJORS.includes(NODE_MAJOR)) return
   setDefault(KEEP_BYTECODE)
-  if (NODE_MAJOR > 20 && performance.now() < STARTUP_MS) setDefault(NO_REDUCER)
+  if (NODE_MAJOR > 20 && performance.now() < STARTUP_MS && !isGiven('memory-reducer')) setDefault(NO_REDUCER)
   if (NODE_MAJOR === 24) setDefault(EARLY_MINOR_GC)
-  if (!isGiven('semi-space')) limitYoungGeneration()
+  if (NODE_MAJOR >= 24 && !isGiven('semi-space') && !isGiven('new-space-capacity')) limitYoungGeneration()
   // The first detached buffer discards all code that uses typed arrays. The engine detaches one whenever it grows.
   const detached = new ArrayBuffer(1)
   structuredClone(detached, { transfer: [detached] })
