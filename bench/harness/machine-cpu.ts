@@ -9,7 +9,7 @@ export interface CpuSample {
 /** Counts busy time instead of idle time, because on Linux the latter omits waits for the disk. */
 export function cpuSample(): CpuSample {
   const cores = cpus()
-  const totalMs = cores.reduce((sum, { times }) => sum + times.user + times.nice + times.sys, 0)
+  const totalMs = cores.reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0)
   return { atMs: performance.now(), busyMs: totalMs / cores.length }
 }
 

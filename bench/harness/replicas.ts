@@ -72,7 +72,8 @@ export async function startReplicas(
     common: { logLevel: 'error', ...common },
   })
   const startOne = ({ id, args }: (typeof members)[number]) => {
-    const env = { ...process.env, ...environment(id, folder) }
+    // The files in deploy/ set this variable too.
+    const env = { MALLOC_ARENA_MAX: '1', ...process.env, ...environment(id, folder) }
     return spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'ignore', 'inherit'], env })
   }
   const children = members.map(startOne)

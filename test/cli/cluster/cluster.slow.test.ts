@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { childEnvironment } from '../../../src/cli/cluster/cluster.ts'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
 import { sizes } from '../../../src/consensus/storage/space.ts'
 import { availableMemory, defaultMemoryLimit } from '../../../src/consensus/system/memory.ts'
@@ -210,5 +211,16 @@ test('reports which replica the bootstrap waits for; if no replica starts, exits
     assert.match(second.stdout, /replica 0 exited with code 3/)
     await cli.kill('SIGTERM')
   }))
+
+test('the replicas get one malloc arena, unless the operator has chosen a number', () => {
+  const { env } = process
+  const arenasWith = (given: NodeJS.ProcessEnv) => {
+    process.env = given
+    return childEnvironment(undefined).MALLOC_ARENA_MAX
+  }
+  const arenas = [arenasWith({}), arenasWith({ MALLOC_ARENA_MAX: '4' })]
+  process.env = env
+  assert.equal(arenas, ['1', '4'])
+})
 
 test.run()
