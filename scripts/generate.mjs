@@ -27,7 +27,7 @@ const codecs = {
 const isCheck = process.argv.includes('--check')
 const flatc = findFlatc()
 if (flatc === null) {
-  console.error(`failed to compile the schemas: ${NO_FLATC}`)
+  console.error(`${isCheck ? 'failed to compile' : 'skipped'} the schemas: ${NO_FLATC}`)
   // `npm run generate` continues with the pages, which do not need flatc.
   process.exit(isCheck ? 1 : 0)
 }

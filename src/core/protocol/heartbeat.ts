@@ -127,7 +127,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
 /**
  * Sends a heartbeat early if one has just arrived and this replica's is due soon, because aligned heartbeats wake idle
  * replicas less often. Heartbeats stay at least `heartbeatMs` apart, or replicas would trigger each other endlessly.
- * Distant replicas would do so anyway, since a heartbeat that one triggers returns to it later than that.
+ * Among distant replicas, a chain of triggered heartbeats can take longer than that, so they do not align.
  */
 function alignHeartbeat(context: Context): void {
   const { heartbeatMs, idleHeartbeatMs } = context.timing
