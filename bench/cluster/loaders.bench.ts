@@ -8,7 +8,7 @@
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { setTimeout as pause } from 'node:timers/promises'
+import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
 import { Cgroup } from '../../test/flood/cgroups.ts'
 import { RedisClient } from '../../test/flood/small-clients.ts'
 import { LiveCluster } from '../../test/live/cluster.ts'
@@ -36,6 +36,12 @@ const LOADS: readonly Load[] = [
   [100, 14_000, 100],
 ]
 
+/**
+ * The loaders build their pipelines in separate iterations of the event loop. This process also carries the links
+ * between regions, and 100 pipelines at once would cut those for longer than the replicas wait for a heartbeat.
+ */
+let lastTurn = Promise.resolve()
+
 /** Resolves with the number of errors. */
 async function runLoader(port: number, id: number, pipelines: number, [, depth, valueBytes]: Load): Promise<number> {
   const socket = connect(port, '127.0.0.1').setNoDelay().setEncoding('latin1')
@@ -50,7 +56,8 @@ async function runLoader(port: number, id: number, pipelines: number, [, depth, 
   })
   await once(socket, 'connect')
   for (let sent = 0; sent < pipelines * depth; sent += depth) {
-    await pause(0)
+    lastTurn = lastTurn.then(() => turn())
+    await lastTurn
     socket.write(Array.from({ length: depth }, (_, at) => set(`${id}/${sent + at}`)).join(''), 'latin1')
     while (replies < sent + depth) await once(socket, 'data')
   }
