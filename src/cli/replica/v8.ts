@@ -31,8 +31,8 @@ const NO_REDUCER = '--memory-reducer-gc-count=0'
 const STARTUP_MS = 7000
 
 /**
- * The young generation consists of two semi-spaces, which V8 doubles under load. Before Node.js 24 it stops here too.
- * Without the memory reducer, the process keeps their pages. A smaller limit raises the tail latency.
+ * V8 doubles the two semi-spaces of the young generation under load, and keeps their pages without the memory reducer.
+ * This limit is the default of Node.js 20 and 22. A smaller one raises the tail latency.
  */
 const MAX_SEMI_SPACE_BYTES = 16 << 20
 

@@ -112,6 +112,7 @@ export async function warmUp(
       const replica = await Replica.create({ ...options, ...storage, id, peers, machine: new KeyValueStore() })
       replicas.push(replica)
       const port = firstPort + REPLICAS + id
+      // A scrape of a prepared server would start a timer that wakes the process for the rest of its life.
       servers.push(await serveClients(replica, { host: HOST, port, secret, isPrepared: () => false }))
       if (hasRedis) redisServers.push(await serveRedis(replica, { host: HOST, port: 0, secret }))
     }

@@ -145,7 +145,7 @@ export class HttpConnection {
   take(reply: HttpReply): void {
     // Node retains even an ignored request, until the connection closes.
     reply.hold(headBytes(reply.request))
-    // A parse error would destroy a socket that lingers so that its last response is not reset.
+    // A stopped parser reports an error, which would reset a lingering socket and could discard its last response.
     if (this.ended) return this.#socket.writable ? stopParser(this.#socket) : undefined
     this.#readMs = performance.now()
     reply.request.on('error', () => {})
