@@ -71,6 +71,15 @@ function* longKeys(): Iterable<Words> {
   }
 }
 
+function* timersOfLongKeys(): Iterable<Words> {
+  for (const length of KEY_LENGTHS) {
+    const key = 'h'.repeat(length)
+    yield ['hset', key, 'f', 'v']
+    for (const ttlMs of [100_000, 200_000]) yield ['hpexpire', key, ttlMs, 'fields', 1, 'f']
+    yield ['hpersist', key, 'fields', 1, 'f']
+  }
+}
+
 /** Returns an item whose key is a byte longer, which no builder makes of the longest key. */
 function lengthened(item: Uint8Array): Uint8Array {
   const longer = Buffer.concat([
@@ -236,6 +245,7 @@ function inEachWay(name: string, calls: () => Iterable<Words>) {
 /** Each case starts with an empty store. */
 export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> = {
   ...inEachWay('long keys', longKeys),
+  ...inEachWay('field TTLs of long keys', timersOfLongKeys),
   'long keys, in opcodes and JSON commands': longKeysOfOpcodes,
   'long keys, in KEYS': longKeysOfScripts,
   [WITH_RECEIVERS]: receivers,

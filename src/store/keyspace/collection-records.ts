@@ -4,6 +4,7 @@ import type { Span } from '../base/spans.ts'
 import type { Change, UndoLog } from '../base/undo-log.ts'
 import type { RecordChange, RecordChanges, RecordSpace } from './changes.ts'
 import { haveSameTrees, isLarge, logicalSize, sumHi, sumLo } from './collection-root.ts'
+import { nextFieldExpiry } from './collection-storage.ts'
 import { type Listeners, notifyCollection, report } from './listeners.ts'
 import { collectionShare, ENTRY_BYTES, type Records } from './records/records.ts'
 
@@ -65,6 +66,8 @@ export class CollectionRecords {
     if (this.#changes.creatorOf(present) !== null) meter.visit(length)
     else meter.write(end - start + length)
     meter.reindex(end - start)
+    // A timer that moves takes a second search.
+    if (nextFieldExpiry(records, present) > 0) meter.reindex(end - start)
     hashKey(bytes, start, end)
     const latestMs = expiresAt === 0 ? 0 : Math.max(stampMs, records.stamp(present))
     const shareLo = collectionShare(hashed.lo, sumLo(value, valueStart), expiresAt, latestMs)

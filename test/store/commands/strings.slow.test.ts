@@ -365,6 +365,12 @@ test('each write of a long key is charged for the comparisons in the sorted inde
   // The second change of a small collection is charged in another way.
   works.push(workOf(sequenceCommand([addField('b'), addField('c')])) - workOf(sequenceCommand([addField('d')])))
   for (const work of works) assert.ok(work > 16 * key.length, works.join())
+  // A timer that moves takes two searches.
+  const [added = 0, moved = 0] = ['5000', '6000'].map((timeMs) => {
+    applyAt(store, dataCommand('hpexpireat', [key], [timeMs, 'fields', '1', 'a']), 1000)
+    return meter.work
+  })
+  assert.ok(moved > added + 16 * key.length, `${added}, ${moved}`)
 })
 
 test('keys that were prefetched before a clear are looked up again', () => {
