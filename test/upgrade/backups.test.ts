@@ -116,6 +116,17 @@ for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number
       'exists expired': ':0',
     }))
 
+  if (format >= 14) {
+    test('has its paged string and its long key', () =>
+      assertReplies({
+        'strlen bitmap': `:${512 << 20}`,
+        'bitfield_ro bitmap get u2 0 get u2 4294967294': ':1 :1',
+        'getrange bitmap 2000000 2000005': 'middle',
+        'pexpiretime bitmap': ':4102444800004',
+        [`get ${'k'.repeat(8192)}`]: 'long',
+      }))
+  }
+
   test('has its cached script', async () => {
     const digest = createHash('sha1').update("return redis.call('get', KEYS[1])").digest('hex')
     await assertReplies({ [`evalsha ${digest} 1 greeting`]: 'hello' })

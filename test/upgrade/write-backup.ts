@@ -51,6 +51,13 @@ const COMMANDS = [
   `eval "return redis.call('get', KEYS[1])" 1 greeting`,
 ]
 
+/** Paged strings and long keys. */
+const COMMANDS_OF_14 = [
+  ...['setbit bitmap 1 1', 'setbit bitmap 4294967295 1', 'setrange bitmap 2000000 middle'],
+  'pexpireat bitmap 4102444800004',
+  `set ${'k'.repeat(8192)} long`,
+]
+
 /** Opens a session as the client library does, and returns the name that the replica has assigned to it. */
 async function openSession(replica: Replica): Promise<Uint8Array> {
   const { requestsOf, encodeOpen, onlyResult } = epaxos
@@ -72,7 +79,9 @@ await withFolder(async (folder) => {
   const server = await epaxos.serveRedis(replica, { host: '127.0.0.1', port: 0 })
 
   const redis = new RedisClient(server.port)
-  for (const command of COMMANDS) assert.not.match(await redis.ask(command), /^-/, command)
+  const { format } = replica.status()
+  for (const command of format >= 14 ? [...COMMANDS, ...COMMANDS_OF_14] : COMMANDS)
+    assert.not.match(await redis.ask(command), /^-/, command)
   redis.close()
 
   const opened = await openSession(replica)
@@ -100,7 +109,7 @@ await withFolder(async (folder) => {
 
   const backup = await replica.backup()
   assert.is(await db.get('expired'), 'v', 'the key expired before the backup was taken')
-  const file = join(import.meta.dirname, `format-${replica.status().format}.backup`)
+  const file = join(import.meta.dirname, `format-${format}.backup`)
   writeFileSync(file, Buffer.concat([...backup.pieces]), { flag: 'wx' })
   backup.close()
   for (const part of [db, http, server, replica]) await part.close()
