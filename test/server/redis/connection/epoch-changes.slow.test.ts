@@ -4,6 +4,7 @@ import type { Checkpointer } from '../../../../src/consensus/node/checkpoints/ch
 import { rolloverOf } from '../../../../src/consensus/node/epochs/changes.ts'
 import { OUTAGE_SILENCE_MS } from '../../../../src/core/protocol/timing.ts'
 import { Failure, type RedisCommand, type Reply } from '../../../simulator/applications/redis-client.ts'
+import { memberAddress } from '../../../support/clusters/members.ts'
 import { CLOSED } from '../../../support/sites/site-connection.ts'
 import { FIVE_SITES_MS, ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
 
@@ -78,6 +79,59 @@ for (const [where, roundTripMs] of [
       ))
   }
 }
+
+/** Subscribes as a Sentinel client does. The result reads the first message so far; null if there is none. */
+async function watchSwitches(site: Site): Promise<() => Promise<Reply>> {
+  const connection = site.redis()
+  await connection.call('subscribe', '+switch-master')
+  connection.stopReading()
+  return async () => {
+    const reply = connection.call('ping')
+    connection.resumeReading()
+    const [kind, , message = null] = (await reply) as Reply[]
+    return kind === 'message' ? message : null
+  }
+}
+
+/** A client that fails over ends its input, so that the commands for which it waits are refused. */
+for (const [readyMs, isLeft] of [
+  [OUTAGE_SILENCE_MS - 1000, false],
+  [OUTAGE_SILENCE_MS + 500, true],
+] as const) {
+  test(`Sentinels ${isLeft ? 'leave' : 'keep'} a member that is ready ${readyMs} ms after the change`, () =>
+    withSites(
+      async (cluster) => {
+        const { sites, sleep } = cluster
+        const [site, , late] = sites
+        keepLinksOpen(cluster, 2)
+        const firstSwitch = await watchSwitches(site)
+        await rollOver(site)
+        while (late.runner.member.epoch === 0) await sleep(1)
+        const { readiness } = late.runner.member
+        const { poll } = readiness
+        readiness.poll = () => {}
+        await sleep(readyMs)
+        readiness.poll = poll
+        await sleep(OUTAGE_SILENCE_MS)
+        assert.is(late.runner.notReady, null)
+        const message = `mymaster ${memberAddress(2)} ${memberAddress(0)}`.replaceAll(':', ' ')
+        assert.is(await firstSwitch(), isLeft ? message : null)
+      },
+      { roundTripMs: LAN_MS },
+    ))
+}
+
+test('Sentinels leave a removed member at once', () =>
+  withSites(
+    async (cluster) => {
+      const [site] = cluster.sites
+      keepLinksOpen(cluster, 2)
+      const firstSwitch = await watchSwitches(site)
+      await site.runner.change({ kind: 'remove', id: 2 }, true)
+      assert.match(String(await firstSwitch()), memberAddress(2).replace(':', ' '))
+    },
+    { roundTripMs: LAN_MS },
+  ))
 
 /** Runs `body` at a site that has closed the epoch, and whose peers are paused until `resume` is called. */
 function withStalledChange(body: (cluster: Sites, resume: () => void) => Promise<void>): Promise<void> {
