@@ -190,7 +190,7 @@ export interface Truncated extends About {
   readonly type: typeof MessageType.truncated
 }
 
-/** Which client requests a replica refuses. The core only carries this value. */
+/** Which client requests a replica refuses, apart from a brief epoch change. The core only carries this value. */
 export const Refuses = { nothing: 0, writes: 1, everything: 2 } as const
 
 /** The parts of a replica's memory and disk whose use depends on the other members, below 2^32; 0 for no limit. */

@@ -8,17 +8,12 @@ import type { RedisSession } from './state/session.ts'
  * Publishes Sentinel's `+switch-master` when a replica is down, drains, or stops accepting writes while others accept
  * them, so that its clients fail over. A replica that is down may only be paused, and would complete the writes that
  * its clients have abandoned. So its clients are moved only when the pause has become an outage.
- *
- * The same applies after an epoch change, from which members return at different times. They hold commands meanwhile,
- * but refuse those of a client that fails over.
  */
 export class MasterSwitches {
   readonly #port: Port
   readonly #isSingle: boolean
   /** When each replica that clients may be using last accepted writes, in ms, by id. */
   readonly #acceptedMs = new Map<number, number>()
-  /** When this replica was last in an epoch change, in ms. */
-  #changingMs = Number.NEGATIVE_INFINITY
 
   constructor(port: Port, isSingle: boolean) {
     this.#port = port
@@ -37,17 +32,16 @@ export class MasterSwitches {
       if (this.#acceptedMs.size > 0) this.#acceptedMs.clear()
       return
     }
-    const nowMs = runtime.now()
-    if (replica.isChanging) this.#changingMs = nowMs
+    // Check again later: during a membership change, no replica is ready for a moment.
     if (replica.notReady !== null) return
     const { others } = this.#port
-    const hasChanged = nowMs - this.#changingMs <= OUTAGE_SILENCE_MS
+    const nowMs = runtime.now()
     const masters = replica.forWrites.filter((id) => id === replica.id || others.includes(id))
     for (const id of masters) this.#acceptedMs.set(id, nowMs)
     for (const [id, acceptedMs] of this.#acceptedMs) {
       if (masters.includes(id)) continue
-      const mayReturn = replica.members().members.some((member) => member.id === id && (hasChanged || !member.up))
-      if (mayReturn && nowMs - acceptedMs <= OUTAGE_SILENCE_MS) continue
+      const isDown = replica.members().members.some((member) => member.id === id && !member.up)
+      if (isDown && nowMs - acceptedMs <= OUTAGE_SILENCE_MS) continue
       this.#acceptedMs.delete(id)
       const { master } = this.#port
       if (master !== null) this.#publishSwitch(id, master)

@@ -66,7 +66,7 @@ export class CollectionRecords {
     if (this.#changes.creatorOf(present) !== null) meter.visit(length)
     else meter.write(end - start + length)
     meter.reindex(end - start)
-    // A timer that moves takes a second search.
+    // If the hash has a timer, it may move, which takes a second search.
     if (nextFieldExpiry(records, present) > 0) meter.reindex(end - start)
     hashKey(bytes, start, end)
     const latestMs = expiresAt === 0 ? 0 : Math.max(stampMs, records.stamp(present))

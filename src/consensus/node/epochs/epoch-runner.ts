@@ -272,6 +272,7 @@ export class EpochRunner {
       epochStart: this.#start,
       listener: this.reconfiguration.listener,
       ending: this.#onEnding,
+      isChanging: () => this.isChanging,
       ended: (next) => {
         this.node.otherEpochs?.stop()
         this.#advance(next, member.handOver(), member.sessions)

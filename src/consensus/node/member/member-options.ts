@@ -118,6 +118,8 @@ export interface MemberOptions extends NodeOptions, SharedParts {
   readonly listener: MemberListener
   /** Called when a membership change has closed the epoch. */
   readonly ending: () => void
+  /** See `Requests.isChanging`. */
+  readonly isChanging: () => boolean
   /**
    * Called when a membership change has closed the epoch and the closing checkpoint is complete, so that the next epoch
    * may start. The member no longer participates; see {@link Member.handOver}.

@@ -144,7 +144,7 @@ export class Member implements ServingParts, LongCommandListener {
       executed: this.core.executed,
       isExecutionBehind: () => this.executor.isBehind,
       isEnabled: options.forwarding ?? true,
-      acceptsWrites: () => this.core.refuses(row) === Refuses.nothing && !this.core.isDiskHung,
+      acceptsWrites: () => this.notReady === null && this.core.refuses(row) === Refuses.nothing,
     })
     this.grants = new Reservations(memoryLimit, size)
     this.executor = this.#createExecutor(row)
@@ -306,7 +306,8 @@ export class Member implements ServingParts, LongCommandListener {
       readBatch: journal === null ? null : batchReader(journal, members),
       stateHash: () => (machine.isReleased ? 0 : this.executor.quickHash()),
       refuses: () => {
-        if (this.notReady !== null) return Refuses.everything
+        // Members pass through a change at different times. The others must not send the clients of this one away.
+        if (this.notReady !== null && !options.isChanging()) return Refuses.everything
         const { onlyReads, isJournalFull } = this.limits
         return onlyReads || isJournalFull || options.drain.hasBegun ? Refuses.writes : Refuses.nothing
       },

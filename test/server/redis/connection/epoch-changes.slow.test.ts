@@ -121,6 +121,41 @@ for (const [readyMs, isLeft] of [
     ))
 }
 
+test('Sentinels keep a member that executes the change before they do', () =>
+  withSites(
+    async (cluster) => {
+      const [site, , late] = cluster.sites
+      keepLinksOpen(cluster, 500)
+      const firstSwitch = await watchSwitches(late)
+      const { executor } = late.runner.member
+      executor.waitsForQuorum = true
+      late.runner.member.outages.resumeIfConfirmed = () => {}
+      await rollOver(site)
+      await cluster.sleep(300)
+      assert.is(late.runner.notReady, null)
+      executor.waitsForQuorum = false
+      await cluster.sleep(OUTAGE_SILENCE_MS)
+      assert.is(late.runner.member.epoch, 1)
+      assert.is(await firstSwitch(), null)
+    },
+    { roundTripMs: LAN_MS },
+  ))
+
+test('Sentinels leave a member that drains right after the change', () =>
+  withSites(
+    async (cluster) => {
+      const [site, , draining] = cluster.sites
+      keepLinksOpen(cluster, 2)
+      const firstSwitch = await watchSwitches(site)
+      await rollOver(site)
+      await cluster.sleep(500)
+      draining.runner.shared.drain.hasBegun = true
+      await cluster.sleep(500)
+      assert.match(String(await firstSwitch()), memberAddress(2).replace(':', ' '))
+    },
+    { roundTripMs: LAN_MS },
+  ))
+
 test('Sentinels leave a removed member at once', () =>
   withSites(
     async (cluster) => {
