@@ -47,16 +47,4 @@ test('messages of 2,000 transactions are known to starve the writers of their re
   }
 })
 
-test('15,000 unread watches are known to starve the clients of their replica only beside another crowd', () => {
-  const client = { kind: '/livez', replica: 1, lastError: 'read ECONNRESET' } as const
-  const crowd = { ...CROWD, request: 'watch', connections: 1500, depth: 10, client: 'never reads' } as const
-  const writers = { ...CROWD, port: 'redis', request: 'getset' } as const
-  assert.ok(isKnownStarvation(client, [crowd, writers], false))
-  assert.not(isKnownStarvation(client, [crowd], false))
-  assert.not(isKnownStarvation({ ...client, lastError: 'got y' }, [crowd, writers], false))
-  for (const other of [{ replica: 0 }, { connections: 600 }, { depth: 1 }, { client: 'reads' }] as const) {
-    assert.not(isKnownStarvation(client, [{ ...crowd, ...other }, writers], false))
-  }
-})
-
 test.run()

@@ -6,9 +6,6 @@ import type { SmallClient } from './small-clients.ts'
 const LAGS = /catching up|aborted|no reply|no response/
 const QUEUE_IS_FULL = /too many commands|timed out|still unknown|no response/
 
-/** The errors at a replica whose event loop is taken up by refusals. */
-const IS_BUSY = /ECONNRESET|aborted|no reply|no response|timed out|still unknown/
-
 /**
  * Returns whether these crowds are known to starve this client, with the error that it got.
  *
@@ -22,7 +19,6 @@ export function isKnownStarvation(
   const beside = plans.filter((plan) => plan.replica === replica)
   if (beside.some(hasLargeHttpTransactions) && LAGS.test(lastError)) return true
   if (beside.some(hasDeepTransactions) && !kind.startsWith('/') && QUEUE_IS_FULL.test(lastError)) return true
-  if (beside.length > 1 && beside.some(hasTooManyWatches) && IS_BUSY.test(lastError)) return true
   const connections = beside.reduce((sum, plan) => sum + plan.connections, 0)
   const isUngreeted = /no response from \S+ within 1000 ms/.test(lastError)
   return kind === 'websocket' && isUngreeted && isCatchingUp && connections >= 900
@@ -30,10 +26,6 @@ export function isKnownStarvation(
 
 function hasLargeHttpTransactions({ port, request, size, connections, depth }: CrowdPlan): boolean {
   return port === 'http' && request === 'transaction' && size >= 1_000_000 && connections >= 1500 && depth >= 100
-}
-
-function hasTooManyWatches({ port, request, connections, depth, client }: CrowdPlan): boolean {
-  return port === 'websocket' && request === 'watch' && client === 'never reads' && connections >= 1500 && depth >= 10
 }
 
 function hasDeepTransactions({ port, request, connections, depth, client }: CrowdPlan): boolean {
