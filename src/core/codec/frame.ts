@@ -1,3 +1,4 @@
+import { readU32 } from '../base/bytes.ts'
 import { Slab } from '../base/slab.ts'
 import { MAX_FRAME_BYTES, malformed, tooLarge } from './primitives/limits.ts'
 
@@ -106,6 +107,13 @@ export function eachMessage(view: DataView, handle: (start: number, end: number)
     handle(at + 4, end)
     at = end
   }
+}
+
+/** Returns the number of messages in a frame. It does not validate the frame. */
+export function countMessages(bytes: Uint8Array): number {
+  let count = 0
+  for (let at = 0; at + 4 <= bytes.length; at += 4 + readU32(bytes, at)) count++
+  return count
 }
 
 type Builtin = (name: 'node:zlib') => { crc32(bytes: Uint8Array, before: number): number }

@@ -29,6 +29,16 @@ export const RESOURCE_USE: readonly Mutant[] = [
     detector: { by: 'test', file: 'server/websocket/client-websockets.test.ts' },
   },
   {
+    name: 'resources: a burst of requests needs no turn',
+    patches: [{ file: 'server/websocket/client-websockets.ts', from: 'countMessages(bytes) +', to: '' }],
+    detector: { by: 'test', file: 'server/websocket/client-websockets.test.ts' },
+  },
+  {
+    name: 'resources: a burst of requests never ends',
+    patches: [{ file: 'server/websocket/client-websockets.ts', from: 'this.#iteration++', to: '' }],
+    detector: { by: 'test', file: 'server/websocket/client-websockets.test.ts' },
+  },
+  {
     name: 'resources: the warm-up does not repeat a refused backup',
     patches: [{ file: 'cli/replica/warm-up.ts', from: '>= 500) await', to: '>= 600) await' }],
     detector: { by: 'test', file: 'cli/replica/warm-up.slow.test.ts' },

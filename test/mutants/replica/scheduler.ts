@@ -13,6 +13,7 @@ export const SCHEDULER: readonly Mutant[] = [
   mutant('metered work is free', 'Math.ceil(this.meteredNs / UNIT_NS) + resultBytes', 'resultBytes'),
   mutant('debt has no cap', '(this.#isOverdueNext && nowMs', '(false && nowMs'),
   mutant('light connections wait too', 'this.#flightWork + this.inputWork > LIGHT_WORK', 'true'),
+  mutant('the turns of watches leave debt', 'if (isHeavy || extraWork', 'if (heavyWork > 0 || extraWork'),
   mutant('without room, no turn is forced', 'if (!isForced || startMs', 'if (true || startMs'),
   mutant('a late request is refused only in its turn', '    this.#refuseLate(nowMs)\n', ''),
   mutant('a connection stays heavy', 'Math.max(usual, Math.floor(this.extraWork / DECAY))', 'this.extraWork'),

@@ -9,6 +9,7 @@ import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { type Requests, type Respond, requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { Scheduler } from '../../../src/consensus/node/flow/scheduler.ts'
+import { frame } from '../../../src/core/codec/frame.ts'
 import { type Authenticator, ClientWebSockets } from '../../../src/server/websocket/client-websockets.ts'
 import { putCommand } from '../../../src/store/encoding/commands.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
@@ -41,18 +42,22 @@ class Port {
     this.webSockets = new ClientWebSockets(replica, accounts, null, SILENT, runtime)
   }
 
-  /** Returns a function that sends this many writes of this size, to the keys NAME1, NAME2 and so on. */
-  connect(name: string): (count: number, bytes: number) => void {
+  /**
+   * Returns a function that sends this many messages. Each has `depth` writes of this size, to the keys NAME1, NAME2
+   * and so on.
+   */
+  connect(name: string): (count: number, bytes: number, depth?: number) => void {
     const ignored = { send() {}, markAuthenticated() {}, end() {}, close() {} }
     const flow = { pause: () => void this.paused.add(name), resume: () => void this.paused.delete(name) }
     const events = this.webSockets.opened({ remoteAddress: '', bufferedBytes: 0, ...ignored, ...flow })
     events.message(encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(0) }), true)
-    return (count, bytes) => {
-      events.received?.(0, 0)
+    return (count, bytes, depth = 1) => {
       for (let id = 1; id <= count; id++) {
         const request = encodeRequest(id, encodeGroup([putCommand(`${name}${id}`, '-'.repeat(bytes))]))
         // The encoder shares its buffer between messages, whereas a socket gives each frame its own.
-        events.message(request.slice(), true)
+        events.message(frame(Array(depth).fill(request.slice())), true)
+        // Under TLS, each record is a chunk.
+        events.received?.(0, 0)
       }
     }
   }
@@ -110,6 +115,46 @@ test('a client whose requests are all refused at once stays a newcomer, but need
       port.pending.pop()?.respond({ outcome: 'refused', code: 'busy', message: 'no room' })
     }
     assert.equal([port.submitted.length, [...port.paused]], [4, ['s']])
+  }))
+
+/** Runs `body` with a client past its first 4 KiB, while a crowd has all turns until `release` is called. */
+function besideCrowd(body: (port: Port, send: ReturnType<Port['connect']>, release: () => void) => void) {
+  return withPort((port, { budget }) => {
+    const send = port.connect('s')
+    send(1, 4000)
+    port.iteration()
+    body(port, send, withholdTurns(budget))
+  })
+}
+
+for (const [count, depth, passed] of [
+  [100, 1, 8],
+  [20, 5, 5],
+  [1, 100, 0],
+] as const) {
+  test(`a burst of ${count} × ${depth} requests needs turns, although none stays in flight`, () =>
+    besideCrowd((port, send, release) => {
+      send(count, 1, depth)
+      assert.equal([port.submitted.length, [...port.paused]], [passed, ['s']])
+      release()
+      while (port.due.length > 0) port.due.shift()?.()
+      assert.equal([port.submitted.length, [...port.paused]], [100, []])
+    }))
+}
+
+test('requests that arrive a few at a time need no turn, also after a burst', () =>
+  withPort((port, { budget }) => {
+    const send = port.connect('s')
+    const release = withholdTurns(budget)
+    send(1, 1, 100)
+    release()
+    port.iteration()
+    withholdTurns(budget)
+    for (let count = 0; count < 10; count++) {
+      port.iteration()
+      send(2, 1, 4)
+      assert.equal([port.submitted.length, [...port.paused]], [8, []])
+    }
   }))
 
 test('a pending request does not retain its frame, which the budget does not count', () =>

@@ -11,6 +11,9 @@ const WORK_PER_MS = 1e6 / UNIT_NS
 /** A connection is light while it has at most this much work in flight and in its input. */
 const LIGHT_WORK = 0.2 * WORK_PER_MS
 
+/** More requests in one iteration make a connection heavy, because a refusal takes time but is never in flight. */
+const LIGHT_REQUESTS = 8
+
 /** The time and the work that the other connections get in one iteration of the event loop. */
 const SLICE_MS = 10
 const SLICE_WORK = SLICE_MS * WORK_PER_MS
@@ -65,6 +68,8 @@ export class Share {
   isNewcomer = true
   /** Only newcomers of the same kind predict each other. A port may use a small set of kinds. */
   kind = ''
+  /** The requests of this iteration of the event loop, if the port counts them. */
+  recentRequests = 0
   /** Whether the connection was not light when it last asked for a turn. */
   isHeavy = false
   /** Called with the work of the turn that the connection waits for; null if it does not wait. */
@@ -104,7 +109,7 @@ export class Share {
     const commands =
       count ?? Math.max(Math.min(this.#lastCommands, bytes / MIN_COMMAND_BYTES), bytes / MAX_COMMAND_BYTES, 1)
     this.inputWork = bytes + commands * (COMMAND_WORK + this.extraWork)
-    this.isHeavy = this.#flightWork + this.inputWork > LIGHT_WORK
+    this.isHeavy = this.#flightWork + this.inputWork > LIGHT_WORK || this.recentRequests > LIGHT_REQUESTS
     if (this.isHeavy) return this.#scheduler.ask(this, onTurn)
     if (this.onTurn !== null) this.cancel()
     return MIN_TURN_WORK
@@ -121,7 +126,8 @@ export class Share {
     const scheduler = this.#scheduler
     const knownWork = bytes + commands * COMMAND_WORK
     const work = knownWork + commands * this.extraWork
-    const heavyWork = this.isHeavy ? work : 0
+    const { isHeavy } = this
+    const heavyWork = isHeavy ? work : 0
     this.isUnused = false
     this.#lastCommands = commands
     this.#flightWork += work
@@ -141,7 +147,7 @@ export class Share {
         this.isNewcomer = false
       }
       this.meteredNs = this.meteredCommands = 0
-      if (heavyWork > 0 || extraWork > LIGHT_WORK) scheduler.charge(this, knownWork + extraWork, heavyWork)
+      if (isHeavy || extraWork > LIGHT_WORK) scheduler.charge(this, knownWork + extraWork, heavyWork)
     }
   }
 }

@@ -121,6 +121,25 @@ test('a light connection never waits, and a newcomer that is taken for heavy wai
   assert.ok(turnMs >= 700)
 })
 
+test('watches that have kept no connection waiting leave no debt', async () => {
+  const context = setUp()
+  const { share } = context.budget.open()
+  share.recentRequests = 20
+  for (let count = 0; count < 10_000; count++) {
+    assert.ok(share.ask(100, () => assert.unreachable()) > 0)
+    share.submitted(0, 0)(10)
+    await context.time.run(context.time.now + 1)
+  }
+  for (let count = 0; count < 10; count++) startHeavy(context, 1e6, 0)
+  const askedMs = context.time.now
+  let waitedMs = Number.POSITIVE_INFINITY
+  share.ask(100, () => {
+    waitedMs = context.time.now - askedMs
+  })
+  await context.time.run(askedMs + 2000)
+  assert.ok(waitedMs < 10, `${waitedMs} ms`)
+})
+
 test('without room, each connection runs a command each second, whatever its debt', async () => {
   const { time, budget } = setUp()
   withholdTurns(budget)
