@@ -9,6 +9,7 @@ const CASES: Readonly<Record<string, Partial<LargeValues>>> = {
   'one value delays no small request, and crosses each link once': {},
   'a value that takes longer than any retry is not recovered': { transferMs: 12_000 },
   'more values than the links can carry leave room for small writes': { count: 24, transferMs: 1300 },
+  'values that take no turns leave room for small writes too': { count: 24, transferMs: 1300, isEmbedded: true },
   'a value from the forwarding target delays no contended key': { author: 0 },
   'five members wait for the transfer that a quorum needs': { members: 5 },
   'a crash during a transfer fails no small request elsewhere': { fault: 'crash' },

@@ -1,5 +1,8 @@
 /** Checks that large values on slow links delay no small write, and that each crosses a link once. */
+import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import type { GroupResponse } from '../../../src/consensus/node/base/requests.ts'
 import { LARGE_BATCH_BYTES } from '../../../src/core/protocol/messages.ts'
+import { putCommand } from '../../../src/store/encoding/commands.ts'
 import { FIVE_SITES_MS, type Site, type Sites, withSites } from '../../support/sites/sites.ts'
 import { Failure, type RedisCommand } from '../applications/redis-client.ts'
 import { Violation } from '../checks/violation.ts'
@@ -21,6 +24,8 @@ export interface LargeValues {
   readonly transferMs: number
   /** What happens to the author when only that member has the first value: it crashes, or its links are reset. */
   readonly fault: 'none' | 'crash' | 'reset'
+  /** Whether the values bypass the Redis port and its scheduler, as those of an embedding application do. */
+  readonly isEmbedded?: boolean
 }
 
 export function drawLargeValues(seed: number): LargeValues {
@@ -103,16 +108,27 @@ interface Written {
   readonly acknowledged: number
 }
 
+async function write(site: Site, key: string, load: LargeValues): Promise<GroupResponse['outcome']> {
+  const value = 'x'.repeat(load.valueBytes)
+  if (load.isEmbedded === true) {
+    const group = encodeGroup([putCommand(key, value)])
+    return await new Promise((resolve) => site.servers.replica.submit(group, ({ outcome }) => resolve(outcome)))
+  }
+  const reply = await site.redis().call('SET', key, value)
+  if (!(reply instanceof Failure)) return 'done'
+  return reply.text.startsWith('UNKNOWN') ? 'unknown' : 'refused'
+}
+
 /** Resolves once the values must have arrived. */
 async function writeLargeValues({ sites, sleep, network }: Sites, load: LargeValues): Promise<Written> {
-  const { author, count, valueBytes, transferMs, fault } = load
+  const { author, count, transferMs, fault } = load
   await sleep(2000)
   let acknowledged = 0
   const writes = Array.from({ length: count }, async (_, i) => {
     await sleep(1000 * i)
-    const reply = await (sites[author] as Site).redis().call('SET', `large${i}`, 'x'.repeat(valueBytes))
-    if (!(reply instanceof Failure)) acknowledged++
-    return reply instanceof Failure && !reply.text.startsWith('UNKNOWN') ? [] : [`large${i}`]
+    const outcome = await write(sites[author] as Site, `large${i}`, load)
+    if (outcome === 'done') acknowledged++
+    return outcome === 'refused' ? [] : [`large${i}`]
   })
   await sleep(1.5 * transferMs)
   for (const id of fault === 'none' ? [] : sites.keys()) {
