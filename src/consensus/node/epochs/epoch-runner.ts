@@ -273,10 +273,7 @@ export class EpochRunner {
       listener: this.reconfiguration.listener,
       ending: this.#onEnding,
       isChanging: () => this.isChanging,
-      ended: (next) => {
-        this.node.otherEpochs?.stop()
-        this.#advance(next, member.handOver(), member.sessions)
-      },
+      ended: (next) => this.#advance(next, member.handOver(), member.sessions),
       failed: this.#fail,
     })
     this.requests.begin(member)
@@ -289,6 +286,7 @@ export class EpochRunner {
    * @param sessions set if the state machine already has the state of that checkpoint, so that no restore is needed
    */
   #advance(start: EpochStart, carried: InFlight, sessions: SessionRegistry | null): void {
+    this.node.otherEpochs?.stop()
     this.node.beginning = this.#begin(start, sessions)
     this.node.beginning.then(
       guarded(this.#abort, () => this.#resubmit(carried)),
