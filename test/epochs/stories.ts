@@ -44,6 +44,7 @@ export const STORIES: { readonly [what: string]: () => Promise<void> } = {
   'a learner that learns late of the end of the epoch applies nothing of the next one': lateEnd,
   'a learner applies nothing that its checkpoint has': loadedOnce,
   'a replica that ends its epoch while it reads a checkpoint of the next one does not enter that again': enteredTwice,
+  'a learner that is slow to record the version of its first epoch enters that once': slowLearner,
   'the journal of an epoch that has ended stays until a checkpoint has the state': lackingState,
   'a checkpoint is not complete before the journal that it holds is durable': hangingJournal,
   'a backup is of one moment, although another checkpoint was due just before': cutInTime,
@@ -329,6 +330,27 @@ async function enteredTwice(): Promise<void> {
   await world.run(20_000)
   assert.is(world.failure, null)
   assert.is(one.runner?.member, member, 'it stays in the epoch')
+}
+
+/**
+ * The learner never hears the end of the epoch, and so enters the next one through the checkpoint of a peer. Recording
+ * the cluster version then takes longer than a second transfer would.
+ */
+async function slowLearner(): Promise<void> {
+  const fate = (_: number, __: number, frame: Uint8Array) => (holds(frame, MessageType.logEnd) ? [] : [1])
+  const world = await bootstrapped(3, { network: { fate } })
+  const [zero] = world.replicas as [Replica]
+  const three = await startLearner(world)
+  three.directory.addedVersionMs = 1000
+  assert.is(await settled(world, zero.change({ kind: 'add', address: three.address })), null)
+  await reached(world, () => three.ready, 'it takes part')
+  const member = three.runner?.member
+  assert.is(await settled(world, ask(three, 'a k x')), '1')
+  await world.run(5000)
+  assert.is(world.failure, null)
+  assert.ok(three.runner?.member === member, 'it stays in the epoch')
+  assert.is(world.counters.get('learners that join with the replicated state'), 0)
+  assert.is(three.directory.checkpoints.count, 1, 'no received checkpoint is left')
 }
 
 /** The checkpoint that closes an epoch has no state. The disk takes no other one for a while; then comes a restart. */

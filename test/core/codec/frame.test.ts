@@ -2,7 +2,15 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_GROUP_BYTES } from '../../../src/consensus/codec/limits.ts'
 import { MAX_FRAME_BYTES } from '../../../src/consensus/transport/transport.ts'
-import { eachMessage, epochOf, frame, frames, sealedFrames, unsealed } from '../../../src/core/codec/frame.ts'
+import {
+  countMessages,
+  eachMessage,
+  epochOf,
+  frame,
+  frames,
+  sealedFrames,
+  unsealed,
+} from '../../../src/core/codec/frame.ts'
 import { MAX_BATCH_BYTES, MAX_FOOTPRINT_WORDS } from '../../../src/core/codec/primitives/limits.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../../../src/store/encoding/commands.ts'
 import { throws } from '../../support/throws.ts'
@@ -48,6 +56,14 @@ test('parts that exceed one frame are split over several, in order, each within 
   assert.equal(frames([]), [])
   assert.equal(frames([part(4), part(4)]), [frame([part(4), part(4)])])
   throws(() => frame([third, third, third]), 'too_large')
+})
+
+test('the messages of a frame are counted, also if it is malformed', () => {
+  const whole = frame([part(8), part(4), part(16)])
+  assert.equal([whole, whole.subarray(0, 23), whole.subarray(0, 24)].map(countMessages), [3, 2, 3])
+  assert.is(countMessages(new Uint8Array(0)), 0)
+  assert.is(countMessages(new Uint8Array(40)), 10, 'sizes of 0')
+  assert.is(countMessages(new Uint8Array(40).fill(0xff)), 1, 'the largest size')
 })
 
 test('a sealed frame opens to its content, and is rejected if a bit was flipped or bytes are missing', () => {

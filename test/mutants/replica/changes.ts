@@ -15,6 +15,7 @@ const AGE = 'a replica that has closed its epoch does not report its state as fr
 const LATE_END = 'a learner that learns late of the end of the epoch applies nothing of the next one'
 const LOADED_ONCE = 'a learner applies nothing that its checkpoint has'
 const TWICE = 'a replica that ends its epoch while it reads a checkpoint of the next one does not enter that again'
+const SLOW_LEARNER = 'a learner that is slow to record the version of its first epoch enters that once'
 const LOST_DISK = 'a member that was down for long forms a quorum with the only member that has kept its disk'
 const STATE = 'the journal of an epoch that has ended stays until a checkpoint has the state'
 
@@ -214,6 +215,17 @@ export const CHANGES: readonly Mutant[] = [
       },
     ],
     detector: { by: 'story', story: TWICE },
+  },
+  {
+    name: 'checkpoints are still fetched while the next epoch starts',
+    patches: [
+      {
+        file: 'consensus/node/epochs/epoch-runner.ts',
+        from: '    this.node.otherEpochs?.stop()\n    this.node.beginning =',
+        to: '    this.node.beginning =',
+      },
+    ],
+    detector: { by: 'story', story: SLOW_LEARNER },
   },
   {
     name: 'the state before a change is discarded while no checkpoint has it',

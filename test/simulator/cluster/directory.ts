@@ -34,6 +34,8 @@ export class Directory implements DirectoryEpochs {
   readonly space: DiskSpace
   /** The cluster version that a binary must support to open the directory. */
   requiredVersion = MIN_CLUSTER_VERSION
+  /** Recording that version takes this much longer than a write. */
+  addedVersionMs = 0
   /** The process that uses the directory. */
   run: ReplicaRun | null = null
   /** The number of recorded starts. */

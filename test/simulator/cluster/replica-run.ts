@@ -223,7 +223,7 @@ export class ReplicaRun {
       },
       raiseVersion: (level, joins = false) =>
         new Promise((resolve) => {
-          this.#world.time.after(this.#world.options.disk.maxMs, () => {
+          this.#world.time.after(this.#world.options.disk.maxMs + directory.addedVersionMs, () => {
             if (joins || !supports(directory.requiredVersion, level)) directory.requiredVersion = level
             this.process.run(resolve)
           })

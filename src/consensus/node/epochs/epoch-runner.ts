@@ -286,6 +286,7 @@ export class EpochRunner {
    * @param sessions set if the state machine already has the state of that checkpoint, so that no restore is needed
    */
   #advance(start: EpochStart, carried: InFlight, sessions: SessionRegistry | null): void {
+    // The identity changes only after a disk write, during which a second transfer could enter this epoch again.
     this.node.otherEpochs?.stop()
     this.node.beginning = this.#begin(start, sessions)
     this.node.beginning.then(

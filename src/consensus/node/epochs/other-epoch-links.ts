@@ -1,4 +1,3 @@
-import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { decodeFrame, encodeMessage } from '../../../core/codec/core.ts'
 import { sealedFrames, unsealed } from '../../../core/codec/frame.ts'
 import type { Executed } from '../../../core/protocol/executed.ts'
@@ -183,8 +182,6 @@ export class OtherEpochLinks {
       isUseful: (header: CheckpointHeader) => header.epoch === epoch,
       idOf: (peer) => peer,
       install: async (checkpoint) => {
-        // A transfer can complete after the replica has entered that epoch, in which it may have votes by now.
-        if (this.#stopped) throw new EpaxosError(ErrorCode.closed, 'this replica has left the epoch of this transfer')
         const reader = checkpoint.read()
         try {
           await enter(reader, clusterId)
