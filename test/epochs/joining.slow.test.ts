@@ -266,7 +266,7 @@ test('a learner abandons a member that goes down while its checkpoint is loading
   assert.ok(joining.needs(3), 'another member may teach it')
 })
 
-test('a fetched checkpoint that a later epoch has made obsolete leaves no unfinished one', async () => {
+test('a fetched checkpoint that cannot be read leaves no unfinished one', async () => {
   const store = new MemoryCheckpoints().open()
   const header = { formatVersion: 1, cluster: '', id: 7, epoch: 3, journal: 0, executed: [0], beyond: [[]] }
   const chunks = () => {

@@ -5,12 +5,14 @@ import { decodeFrame } from '../../src/core/codec/core.ts'
 import { epochOf, type Unsealed, unsealed } from '../../src/core/codec/frame.ts'
 import { initialMembership } from '../../src/core/protocol/membership.ts'
 import { MessageType } from '../../src/core/protocol/messages.ts'
+import type { ReplicaRun } from '../simulator/cluster/replica-run.ts'
 import type { World } from '../simulator/cluster/world.ts'
 import { LARGE_STATES } from './large-states.ts'
 import {
   add,
   ask,
   bootstrapped,
+  emptied,
   foreigner,
   holds,
   listsOf,
@@ -45,6 +47,9 @@ export const STORIES: { readonly [what: string]: () => Promise<void> } = {
   'a learner applies nothing that its checkpoint has': loadedOnce,
   'a replica that ends its epoch while it reads a checkpoint of the next one does not enter that again': enteredTwice,
   'a learner that is slow to record the version of its first epoch enters that once': slowLearner,
+  'a learner that hears of a later epoch while it writes a checkpoint enters both in turn': overtakenLearner,
+  'an emptied replica that is cut off while it writes its first checkpoint does not bootstrap': () => cutOff(15_000, 0),
+  'an emptied replica that is cut off while it records the version does not bootstrap': () => cutOff(0, 15_000),
   'the journal of an epoch that has ended stays until a checkpoint has the state': lackingState,
   'a checkpoint is not complete before the journal that it holds is durable': hangingJournal,
   'a backup is of one moment, although another checkpoint was due just before': cutInTime,
@@ -332,13 +337,34 @@ async function enteredTwice(): Promise<void> {
   assert.is(one.runner?.member, member, 'it stays in the epoch')
 }
 
-/**
- * The learner never hears the end of the epoch, and so enters the next one through the checkpoint of a peer. Recording
- * the cluster version then takes longer than a second transfer would.
- */
-async function slowLearner(): Promise<void> {
+/** A cluster whose learners never hear the end of an epoch, and so enter the next through the checkpoint of a peer. */
+function withoutLogEnds(): Promise<World> {
   const fate = (_: number, __: number, frame: Uint8Array) => (holds(frame, MessageType.logEnd) ? [] : [1])
-  const world = await bootstrapped(3, { network: { fate } })
+  return bootstrapped(3, { network: { fate } })
+}
+
+/** Runs until the running replica is about to complete its next checkpoint, which then takes `ms` longer. */
+async function untilCompleting(world: World, replica: Replica, ms: number): Promise<void> {
+  const { store } = (replica.run as ReplicaRun).boot
+  const begin = store.begin.bind(store)
+  let isCompleting = false
+  store.begin = (header) => {
+    store.begin = begin
+    const writer = begin(header)
+    const finish = writer.finish.bind(writer)
+    writer.finish = async (journal) => {
+      isCompleting = true
+      await new Promise<void>((resolve) => world.time.after(ms, () => replica.run?.process.run(resolve)))
+      await finish(journal)
+    }
+    return writer
+  }
+  await reached(world, () => isCompleting, 'it writes a checkpoint')
+}
+
+/** Recording the cluster version takes longer than a second transfer would. */
+async function slowLearner(): Promise<void> {
+  const world = await withoutLogEnds()
   const [zero] = world.replicas as [Replica]
   const three = await startLearner(world)
   three.directory.addedVersionMs = 1000
@@ -351,6 +377,40 @@ async function slowLearner(): Promise<void> {
   assert.ok(three.runner?.member === member, 'it stays in the epoch')
   assert.is(world.counters.get('learners that join with the replicated state'), 0)
   assert.is(three.directory.checkpoints.count, 1, 'no received checkpoint is left')
+}
+
+/** The members go on to epoch 2 while the learner completes its checkpoint of epoch 1. */
+async function overtakenLearner(): Promise<void> {
+  const world = await withoutLogEnds()
+  const [zero, one] = world.replicas as [Replica, Replica]
+  const three = await startLearner(world)
+  void zero.change({ kind: 'add', address: three.address })
+  await untilCompleting(world, three, 8000)
+  assert.is(await settled(world, ask(one, 'a k x')), '1')
+  assert.is(await settled(world, one.change({ kind: 'writes', isReadOnly: true }, true)), null)
+  assert.is(three.epoch, -1)
+  await reached(world, () => three.epoch === 2 && three.ready, 'it takes part')
+  assert.is(await settled(world, ask(three, 'r k')), 'x')
+}
+
+/** The members are silent for longer than a replica with a new directory waits before it bootstraps. */
+async function cutOff(checkpointMs: number, versionMs: number): Promise<void> {
+  const world = await withoutLogEnds()
+  const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
+  assert.is(await settled(world, ask(zero, 'a k x')), '1')
+  two.crash()
+  const back = emptied(world, two, 2)
+  await world.run(3000)
+  back.directory.addedVersionMs = versionMs
+  void zero.change({ kind: 'replace', id: 2 })
+  await untilCompleting(world, back, checkpointMs)
+  for (const replica of [zero, one]) replica.crash()
+  await world.run(20_000)
+  assert.is(world.failure, null)
+  assert.equal([back.epoch, back.memberId], [1, 3])
+  for (const replica of [zero, one]) replica.start()
+  await reached(world, () => back.ready, 'it takes part')
+  assert.is(await settled(world, ask(back, 'r k')), 'x')
 }
 
 /** The checkpoint that closes an epoch has no state. The disk takes no other one for a while; then comes a restart. */

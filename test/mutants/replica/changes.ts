@@ -3,6 +3,7 @@ import type { Mutant } from '../mutant.ts'
 const PROPOSALS = 'consensus/node/clients/writes/proposals.ts'
 const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
 const CLOSING = 'consensus/node/member/epoch-end.ts'
+const RUNNER = 'consensus/node/epochs/epoch-runner.ts'
 const ENTERING = 'consensus/node/epochs/enter-epoch.ts'
 
 /** Stories for cases that random runs seldom reach. */
@@ -16,6 +17,8 @@ const LATE_END = 'a learner that learns late of the end of the epoch applies not
 const LOADED_ONCE = 'a learner applies nothing that its checkpoint has'
 const TWICE = 'a replica that ends its epoch while it reads a checkpoint of the next one does not enter that again'
 const SLOW_LEARNER = 'a learner that is slow to record the version of its first epoch enters that once'
+const OVERTAKEN = 'a learner that hears of a later epoch while it writes a checkpoint enters both in turn'
+const CUT_OFF = 'an emptied replica that is cut off while it'
 const LOST_DISK = 'a member that was down for long forms a quorum with the only member that has kept its disk'
 const STATE = 'the journal of an epoch that has ended stays until a checkpoint has the state'
 
@@ -71,7 +74,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'a replica that follows drops its pending requests',
     patches: [
       {
-        file: 'consensus/node/epochs/epoch-runner.ts',
+        file: RUNNER,
         from: '    this.#advance(start, this.node.member?.handOver() ?? NOTHING, null)\n',
         to: '    this.node.member?.handOver()\n    this.#advance(start, NOTHING, null)\n',
       },
@@ -82,7 +85,7 @@ export const CHANGES: readonly Mutant[] = [
     name: 'the own state kept where the checkpoint of a peer was entered',
     patches: [
       {
-        file: 'consensus/node/epochs/epoch-runner.ts',
+        file: RUNNER,
         from: 'this.node.member?.handOver() ?? NOTHING, null)',
         to: 'this.node.member?.handOver() ?? NOTHING, this.node.member?.sessions ?? null)',
       },
@@ -218,14 +221,25 @@ export const CHANGES: readonly Mutant[] = [
   },
   {
     name: 'checkpoints are still fetched while the next epoch starts',
-    patches: [
-      {
-        file: 'consensus/node/epochs/epoch-runner.ts',
-        from: '    this.node.otherEpochs?.stop()\n    this.node.beginning =',
-        to: '    this.node.beginning =',
-      },
-    ],
+    patches: [{ file: RUNNER, from: 'may start.\n    this.node.otherEpochs?.stop()', to: '' }],
     detector: { by: 'story', story: SLOW_LEARNER },
+  },
+  {
+    name: 'the bootstrap is still possible while the next epoch starts',
+    patches: [
+      { file: RUNNER, from: 'this.node.bootstrapGuard?.stop()\n    this.node.beginning', to: 'this.node.beginning' },
+    ],
+    detector: { by: 'story', story: `${CUT_OFF} records the version does not bootstrap` },
+  },
+  {
+    name: 'the bootstrap is still possible while a checkpoint is installed',
+    patches: [{ file: RUNNER, from: ' || !!node.otherEpochs?.isInstalling', to: '' }],
+    detector: { by: 'story', story: `${CUT_OFF} writes its first checkpoint does not bootstrap` },
+  },
+  {
+    name: 'checkpoints are still fetched while one is installed',
+    patches: [{ file: 'consensus/node/epochs/other-epoch-links.ts', from: ' || this.isInstalling', to: '' }],
+    detector: { by: 'story', story: OVERTAKEN },
   },
   {
     name: 'the state before a change is discarded while no checkpoint has it',

@@ -25,7 +25,7 @@ export interface EnterEpochOptions
  */
 export async function enterEpoch({ reader, records, ...options }: EnterEpochOptions): Promise<void> {
   const { start, id } = options
-  // These reads throw if a still later epoch has made the checkpoint obsolete, so they run before the write starts.
+  // These reads throw if the checkpoint is corrupt, so they run before the write starts.
   const given = Buffer.concat([...reader.chunks('members')])
   const members = knownOfMembers(given, reader.header.id, start.members, id, records)
   const core = executedOnly(decodeCoreSnapshot(reader.chunks('core'), start.members), start.members, id)

@@ -286,8 +286,9 @@ export class EpochRunner {
    * @param sessions set if the state machine already has the state of that checkpoint, so that no restore is needed
    */
   #advance(start: EpochStart, carried: InFlight, sessions: SessionRegistry | null): void {
-    // The identity changes only after a disk write, during which a second transfer could enter this epoch again.
+    // The identity changes only after a disk write, during which neither a transfer nor the bootstrap may start.
     this.node.otherEpochs?.stop()
+    this.node.bootstrapGuard?.stop()
     this.node.beginning = this.#begin(start, sessions)
     this.node.beginning.then(
       guarded(this.#abort, () => this.#resubmit(carried)),
@@ -306,7 +307,6 @@ export class EpochRunner {
       members.isReadOnly === previous.isReadOnly &&
       isSameClusterVersion(members.clusterVersion, previous.clusterVersion)
     if (isRollover && haveSameMembers(members, previous)) this.#rollovers++
-    this.node.bootstrapGuard?.stop()
     const { identity } = this.node
     const id = identity.id >= 0 ? identity.id : (memberWith(members, identity.incarnation)?.id ?? -1)
     this.#start = start
@@ -434,6 +434,7 @@ export class EpochRunner {
   #createBootstrapGuard(): BootstrapGuard | null {
     const { bootstrapGuard: rules, identity, clock, logger } = this.#options
     if (rules === undefined) return null
+    const { node } = this
     return new BootstrapGuard({
       ...rules,
       address: identity.address,
@@ -442,7 +443,7 @@ export class EpochRunner {
       failed: this.#fail,
       bootstrap: () => this.#track(this.#bootstrap(rules.initialMember as MemberIdentity)),
       wait: () => this.#track(this.#wait()),
-      isLearning: () => this.node.linked.size > 0 || (this.node.joining?.epoch ?? -1) >= 0,
+      isLearning: () => node.linked.size > 0 || (node.joining?.epoch ?? -1) >= 0 || !!node.otherEpochs?.isInstalling,
     })
   }
 

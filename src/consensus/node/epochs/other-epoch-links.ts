@@ -71,6 +71,8 @@ interface Later {
 export class OtherEpochLinks {
   /** The epoch of the peers, if it is later than this replica's; otherwise null. */
   laterEpoch: number | null = null
+  /** Whether a fetched checkpoint is being installed. No other is fetched meanwhile, even of a still later epoch. */
+  isInstalling = false
   readonly #options: OtherEpochLinksOptions
   readonly #sender: CheckpointSender
   /** The handshake claims of the connected peers, by id. */
@@ -183,9 +185,11 @@ export class OtherEpochLinks {
       idOf: (peer) => peer,
       install: async (checkpoint) => {
         const reader = checkpoint.read()
+        this.isInstalling = true
         try {
           await enter(reader, clusterId)
         } finally {
+          this.isInstalling = false
           reader.close()
         }
         void checkpoint.discard()
@@ -196,7 +200,7 @@ export class OtherEpochLinks {
   /** Whether it is time to fetch a checkpoint of the later epoch. */
   #isTime({ epoch, sinceMs }: Later): boolean {
     const { clock, node } = this.#options
-    if ((this.#reached >= 0 && clock.now() - sinceMs < AHEAD_MS) || node.isClosing) return false
+    if ((this.#reached >= 0 && clock.now() - sinceMs < AHEAD_MS) || node.isClosing || this.isInstalling) return false
     return node.member === null ? (node.joining?.needs(epoch) ?? true) : node.member.epochEnd.makeWay()
   }
 

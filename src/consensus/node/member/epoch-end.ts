@@ -66,8 +66,6 @@ export class EpochEnd {
   readonly #member: EndingParts
   #begun = false
   #stopped = false
-  /** The number of later-epoch checkpoints for which this member is frozen. */
-  #entering = 0
 
   constructor(member: EndingParts) {
     this.#member = member
@@ -236,18 +234,16 @@ export class EpochEnd {
     const { epochs, logger, journal } = options
     const endsHere = () => new EpaxosError(ErrorCode.closed, 'this replica is already applying that membership change')
     if (!member.state.isRunning || !epochs.isOpen) throw endsHere()
-    if (!member.state.isFrozen)
-      logger.warn(
-        { epoch: members.epoch },
-        'replica is behind: peers are in a later membership epoch; fetching a checkpoint',
-      )
+    logger.warn(
+      { epoch: members.epoch },
+      'replica is behind: peers are in a later membership epoch; fetching a checkpoint',
+    )
     member.freeze(true)
     // The last turn may have executed the change.
     if (!epochs.isOpen) {
       member.freeze(false)
       throw endsHere()
     }
-    this.#entering++
     catchUp?.stop()
     await checkpointer?.end()
     await this.#durable(journal?.last ?? 0)
@@ -255,11 +251,11 @@ export class EpochEnd {
   }
 
   /**
-   * Undoes {@link giveWay} because the checkpoint was unusable; a still later epoch may have started. The member
-   * resumes until it has another checkpoint: while frozen it admits no restarted peer, and there may be no other peer.
+   * Undoes {@link giveWay} because the checkpoint was unusable. The member resumes until it has another checkpoint:
+   * while frozen it admits no restarted peer, and there may be no other peer.
    */
   stay(): void {
-    if (--this.#entering === 0) this.#member.freeze(false)
+    this.#member.freeze(false)
   }
 
   /**
