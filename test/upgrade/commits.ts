@@ -4,5 +4,5 @@ export const BEFORE_RELEASES = 'ca4a4b82007418acb36a02fd3ca5b1e67273a822'
 /** The commit of each release, by version, oldest first. A commit cannot name itself, so a later one adds it here. */
 export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '0.3.0': '806dbcc0923e16ef97cf878b7e70d3f49618cf08',
-  '0.4.0': '7bc550aa60c40b7876341862185998a76e310dd2',
+  '0.4.0': '1ca489850685b1d5f1154795045b9d47c0668c61',
 }
