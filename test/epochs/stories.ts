@@ -48,6 +48,7 @@ export const STORIES: { readonly [what: string]: () => Promise<void> } = {
   'a replica that ends its epoch while it reads a checkpoint of the next one does not enter that again': enteredTwice,
   'a learner that is slow to record the version of its first epoch enters that once': slowLearner,
   'a learner that hears of a later epoch while it writes a checkpoint enters both in turn': overtakenLearner,
+  'a member that hears of a later epoch while it reads a checkpoint enters both in turn': overtakenMember,
   'an emptied replica that is cut off while it writes its first checkpoint does not bootstrap': () => cutOff(15_000, 0),
   'an emptied replica that is cut off while it records the version does not bootstrap': () => cutOff(0, 15_000),
   'the journal of an epoch that has ended stays until a checkpoint has the state': lackingState,
@@ -382,15 +383,34 @@ async function slowLearner(): Promise<void> {
 /** The members go on to epoch 2 while the learner completes its checkpoint of epoch 1. */
 async function overtakenLearner(): Promise<void> {
   const world = await withoutLogEnds()
-  const [zero, one] = world.replicas as [Replica, Replica]
+  const [zero] = world.replicas as [Replica]
   const three = await startLearner(world)
   void zero.change({ kind: 'add', address: three.address })
   await untilCompleting(world, three, 8000)
+  await overtake(world, three)
+}
+
+/** The others go on to epoch 2 while a member verifies a checkpoint of epoch 1. Later, it would admit no peer. */
+async function overtakenMember(): Promise<void> {
+  const world = await bootstrapped(4, { readMs: 400 })
+  const [zero, , two] = world.replicas as [Replica, Replica, Replica]
+  two.crash()
+  for (let i = 0; i < 60; i++) await settled(world, ask(zero, `a m ${'y'.repeat(1000)}`))
+  assert.is(await settled(world, zero.change({ kind: 'remove', id: 3 })), null)
+  two.start()
+  await reached(world, () => two.runner?.node.otherEpochs?.isInstalling === true, 'it reads a checkpoint')
+  await overtake(world, two)
+}
+
+async function overtake(world: World, replica: Replica): Promise<void> {
+  const one = world.replicas[1] as Replica
   assert.is(await settled(world, ask(one, 'a k x')), '1')
-  assert.is(await settled(world, one.change({ kind: 'writes', isReadOnly: true }, true)), null)
-  assert.is(three.epoch, -1)
-  await reached(world, () => three.epoch === 2 && three.ready, 'it takes part')
-  assert.is(await settled(world, ask(three, 'r k')), 'x')
+  void one.change({ kind: 'writes', isReadOnly: true }, true)
+  await reached(world, () => replica.runner?.node.otherEpochs?.laterEpoch === 2, 'it hears of epoch 2')
+  assert.ok(replica.epoch < 1)
+  await reached(world, () => replica.epoch === 1, 'it enters epoch 1')
+  await reached(world, () => replica.epoch === 2 && replica.ready, 'it takes part')
+  assert.is(await settled(world, ask(replica, 'r k')), 'x')
 }
 
 /** The members are silent for longer than a replica with a new directory waits before it bootstraps. */
