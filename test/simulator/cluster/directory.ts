@@ -68,6 +68,11 @@ export class Directory implements DirectoryEpochs {
     return this.of.initialMember?.id ?? null
   }
 
+  /** Whether its replica is a quorum by itself, in the epoch of the directory. */
+  get isAlone(): boolean {
+    return this.#members?.members.length === 1
+  }
+
   /** Makes this a copy of `other`, including what the trimmed part of its journal contained. */
   inherit(other: Directory): this {
     other.refresh()
