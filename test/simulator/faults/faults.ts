@@ -336,7 +336,7 @@ export class Faults {
   #copyBack(replica: SimulatedReplica, forMs: number): boolean {
     const { operator } = this.#world
     if (!this.#mayCopy(replica)) return false
-    // Nobody can refuse a copy of an only member, which decides alone (seed 2101924247).
+    // No peer can refuse a copy of an only member, which decides alone (seed 2101924247).
     const isRefused = (copy: Directory) => !copy.isAlone && operator.allKnowLater(replica, copy.refresh().starts)
     const backup = replica.backups.find(isRefused)
     if (backup === undefined || operator.choose(replica) !== replica.directory) return false
