@@ -31,18 +31,21 @@ function early(field: string): Mutant {
 }
 
 /** One place follows the format of the binary. It replaces the last occurrence of `format` in `from`. */
-function ignored(file: string, from: string, format: string): Patch {
+function ignored(file: string, from: string, format: string, number = FORMAT_VERSION): Patch {
   const at = from.lastIndexOf(format)
-  const latest = JSON.stringify(LATEST_FORMAT)
+  const latest = JSON.stringify({ ...LATEST_FORMAT, number })
   return { file, from, to: `${from.slice(0, at)}${latest}${from.slice(at + format.length)}` }
 }
+
+/** No release has frozen this format. */
+const NEXT_FORMAT = FORMAT_VERSION + 1
 
 /** A command that is added as docs/internals/formats.md says. */
 export const NEW_COMMAND: Patch = {
   file: 'store/commands/strings/strings.ts',
   from: '  append: {\n',
   to: `  attach: { spec: [3, writes(1), 'write'], help: ['key value', ''],
-    since: ${FORMAT_VERSION}, run: ({ out }) => out.ok() },
+    since: ${NEXT_FORMAT}, run: ({ out }) => out.ok() },
   append: {\n`,
 }
 
@@ -101,12 +104,12 @@ const OLDER_FORMAT: readonly Mutant[] = [
   unchecked(
     'a new command in a script',
     NEW_COMMAND,
-    ignored(RUNNER, 'run.calls.format)\n  if (run.script', 'run.calls.format'),
+    ignored(RUNNER, 'run.calls.format)\n  if (run.script', 'run.calls.format', NEXT_FORMAT),
   ),
   unchecked(
     'a new command in acl_check_cmd',
     NEW_COMMAND,
-    ignored(RUNNER, 'run.calls.format)\n  if (command', 'run.calls.format'),
+    ignored(RUNNER, 'run.calls.format)\n  if (command', 'run.calls.format', NEXT_FORMAT),
   ),
   unchecked('a new option', {
     file: 'store/commands/strings/strings.ts',
