@@ -55,6 +55,8 @@ interface Member {
 }
 
 export class Crowd {
+  /** The bytes of all responses so far, including refusals. */
+  receivedBytes = 0
   readonly #plan: CrowdPlan
   readonly #port: number
   readonly #members = new Set<Member>()
@@ -105,7 +107,8 @@ export class Crowd {
   #open(): void {
     const { port, client } = this.#plan
     let isGreeted = port !== 'websocket'
-    const callback = () => {
+    const callback = (bytes: number) => {
+      this.receivedBytes += bytes
       member.isDue ||= client !== 'stalls' || !isGreeted
       isGreeted = true
       return client !== 'never reads'

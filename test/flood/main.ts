@@ -31,6 +31,9 @@ const NAMED: readonly CrowdPlan[] = [
   { ...ONE_EACH, request: 'lrange', connections: 26, client: 'never reads' },
 ]
 
+/** What a replica logs when it gives up its clients. */
+const GIVES_UP = /disconnecting clients and peers|not ready: lagging/g
+
 const mib = (bytes: number) => Math.round(bytes / 2 ** 20)
 
 class Flood {
@@ -38,16 +41,21 @@ class Flood {
   readonly knownFailures: string[] = []
   readonly #cluster: LiveCluster
   readonly #random: Random
+  readonly #only: RegExp
   /** The small clients of each replica that is up. */
   readonly #clients = new Map<number, SmallClient[]>()
   /** The peak anonymous memory of each replica in the current wave, and of any replica in all waves. */
   readonly #peaks = [0, 0, 0]
   #peakBytes = 0
+  /** The longest time without a success of any small client, in the current wave. */
+  #gapMs = 0
   readonly #sampler = setInterval(() => this.#sample(), SAMPLE_MS)
 
-  constructor(cluster: LiveCluster, seed: number) {
+  /** @param only selects waves by the descriptions of their crowds */
+  constructor(cluster: LiveCluster, seed: number, only: RegExp) {
     this.#cluster = cluster
     this.#random = new Random(seed)
+    this.#only = only
   }
 
   /** The waves depend only on the seed and their number. */
@@ -55,6 +63,7 @@ class Flood {
     const cluster = this.#cluster
     await this.#fill()
     for (const id of cluster.ids) this.#clients.set(id, smallClientsOf(cluster, id))
+    const filled = await this.#served()
     if (hasNamed) for (const plan of NAMED) await this.#wave([plan])
     const third = Math.ceil(waves / 3)
     await this.#randomWaves(third, [0, 1, 2])
@@ -72,6 +81,7 @@ class Flood {
     await cluster.allReady()
     await cluster.converged()
     this.#check()
+    console.log(`goodput: ${(await this.#served()) - filled} commands`)
     console.log(`no replica died; peak anonymous memory: ${mib(this.#peakBytes)} MiB`)
   }
 
@@ -96,6 +106,21 @@ class Flood {
     )
   }
 
+  /** Counts the commands that the cluster has executed, and the keys that its running processes have read. */
+  async #served(): Promise<number> {
+    const cluster = this.#cluster
+    const pages = await Promise.all(cluster.ids.map(async (id) => (await fetch(`${cluster.url(id)}/metrics`)).text()))
+    const total = (name: string, page = '') => Number(new RegExp(`^epaxos_${name}_total\\S* (\\d+)`, 'm').exec(page)?.[1])
+    return pages.reduce((sum, page) => sum + total('quorum_read_keys', page), total('executed_commands', pages[0]))
+  }
+
+  /** How often the running replicas have given up their clients. */
+  get #giveUps(): number {
+    const cluster = this.#cluster
+    const logs = cluster.ids.filter((id) => cluster.isRunning(id)).map((id) => cluster.process(id).stderr)
+    return logs.join().match(GIVES_UP)?.length ?? 0
+  }
+
   async #randomWaves(count: number, replicas: readonly number[]): Promise<void> {
     const random = this.#random
     for (let i = 0; i < count; i++) {
@@ -106,10 +131,13 @@ class Flood {
   }
 
   async #wave(plans: readonly CrowdPlan[]): Promise<void> {
-    console.log(plans.map(describe).join('\n') || 'no crowds')
+    const description = plans.map(describe).join('\n')
+    if (plans.length > 0 && !this.#only.test(description)) return
+    console.log(description || 'no crowds')
     const isCatchingUp = this.#cluster.isRunning(2) && !this.#clients.has(2)
-    const knownBefore = this.knownFailures.length
+    const [knownBefore, giveUpsBefore] = [this.knownFailures.length, this.#giveUps]
     this.#peaks.fill(0)
+    this.#gapMs = 0
     const startMs = performance.now()
     const crowds = plans.map((plan) => new Crowd(this.#cluster, plan))
     try {
@@ -129,7 +157,11 @@ class Flood {
     } finally {
       for (const crowd of crowds) crowd.close()
       const seconds = Math.round((performance.now() - startMs) / 1000)
-      console.log(`    ${seconds} s, peak anonymous MiB: ${this.#peaks.map(mib).join(', ')}`)
+      const received = crowds.map(({ receivedBytes }) => Math.round(receivedBytes / 1024))
+      console.log(
+        `    ${seconds} s; worst wait ${(this.#gapMs / 1000).toFixed(1)} s; KiB received: ${received.join(', ')}; ` +
+          `clients given up ${this.#giveUps - giveUpsBefore} times; peak MiB: ${this.#peaks.map(mib).join(', ')}`,
+      )
     }
     // A known failure must end when its crowds have left.
     if (this.knownFailures.length > knownBefore) await this.#wave([])
@@ -151,6 +183,7 @@ class Flood {
       this.#peaks[id] = Math.max(this.#peaks[id] as number, anonymousBytes(cluster.pid(id)))
     }
     this.#peakBytes = Math.max(this.#peakBytes, ...this.#peaks)
+    for (const { gapMs } of [...this.#clients.values()].flat()) this.#gapMs = Math.max(this.#gapMs, gapMs)
   }
 
   #check(): void {
@@ -166,6 +199,7 @@ const { values } = parseArgs({
     minutes: { type: 'string', default: '3' },
     seed: { type: 'string', default: `${freshSeed()}` },
     program: { type: 'string', default: PROGRAM },
+    only: { type: 'string', default: '' },
     'no-cgroups': { type: 'boolean', default: false },
     'no-named': { type: 'boolean', default: false },
   },
@@ -184,7 +218,7 @@ try {
     flags: ['--warm-up-ms', '10000', ...(hasCgroups ? [] : ['--available-memory-bytes', `${MEMORY_BYTES}`])],
   }
   await LiveCluster.use(options, async (cluster) => {
-    const flood = new Flood(cluster, seed)
+    const flood = new Flood(cluster, seed, new RegExp(values.only))
     const waves = Math.max(Math.floor((minutes * 60_000) / WAVE_MS) - NAMED.length - 1, 0)
     await flood.run(waves, !values['no-named']).finally(() => flood.close())
     for (const reason of flood.knownFailures) console.log(`known failure (docs/trust.md): ${reason}`)

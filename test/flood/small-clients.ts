@@ -58,6 +58,7 @@ export class SmallClient {
   lastError = ''
   /** The longest time between two successes. */
   maxGapMs = 0
+  #servedMs = performance.now()
   #isOpen = true
   readonly #ended: Promise<unknown>
 
@@ -68,18 +69,23 @@ export class SmallClient {
     this.#ended = this.#run(exchange).then(close)
   }
 
+  /** The time since the last success. */
+  get gapMs(): number {
+    return performance.now() - this.#servedMs
+  }
+
   async close(): Promise<void> {
     this.#isOpen = false
     await this.#ended
   }
 
   async #run(exchange: () => Promise<unknown>): Promise<void> {
-    for (let servedMs = performance.now(); this.#isOpen; await pause(PAUSE_MS)) {
+    for (; this.#isOpen; await pause(PAUSE_MS)) {
       try {
         await exchange()
         this.served++
-        this.maxGapMs = Math.max(this.maxGapMs, performance.now() - servedMs)
-        servedMs = performance.now()
+        this.maxGapMs = Math.max(this.maxGapMs, this.gapMs)
+        this.#servedMs = performance.now()
       } catch (error) {
         this.failed++
         this.lastError = (error as Error).message

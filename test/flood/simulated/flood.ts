@@ -48,6 +48,8 @@ export interface Figures {
   /** The longest time in which a small client had no success, and the time until a new connection had its reply. */
   readonly smallGapMs: number
   readonly connectMs: number
+  /** How often a replica gave up its clients. */
+  readonly giveUps: number
   /** The time after the wave until the replicas were idle. */
   readonly recoveryMs: number
   /** The broken promises. */
@@ -194,6 +196,8 @@ export async function runWave({ sites, sleep }: Sites, plans: readonly CrowdPlan
   const problems = new Set<string>()
   const areAbove = sites.map(watchBudget)
   const lags = sites.map((site) => new LagWitness(site, sites))
+  let giveUps = 0
+  for (const { servers } of sites) servers.replica.onOutage(() => giveUps++)
   const start = (plan: CrowdPlan, thinkMs = 0) => {
     const crowd = new SimulatedCrowd(sites[plan.replica] as Site, plan, thinkMs)
     crowd.onDropped = () => {
@@ -221,7 +225,7 @@ export async function runWave({ sites, sleep }: Sites, plans: readonly CrowdPlan
   for (; recoveryMs < RECOVERY_MS && (open().length > 0 || !hasConverged()); recoveryMs += 100) await sleep(100)
   if (recoveryMs >= RECOVERY_MS) problems.add(`no recovery: ${open().join(', ') || 'the replicas do not converge'}`)
   const connectMs = Math.round(Math.max(...(await connecting)))
-  return { goodput, smallGapMs, connectMs, recoveryMs, problems: [...problems] }
+  return { goodput, smallGapMs, connectMs, giveUps, recoveryMs, problems: [...problems] }
 }
 
 /** Resolves with the time that a health check takes, whose connection is behind those of the crowds. */
