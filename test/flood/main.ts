@@ -110,7 +110,8 @@ class Flood {
   async #served(): Promise<number> {
     const cluster = this.#cluster
     const pages = await Promise.all(cluster.ids.map(async (id) => (await fetch(`${cluster.url(id)}/metrics`)).text()))
-    const total = (name: string, page = '') => Number(new RegExp(`^epaxos_${name}_total\\S* (\\d+)`, 'm').exec(page)?.[1])
+    const total = (name: string, page = '') =>
+      Number(new RegExp(`^epaxos_${name}_total\\S* (\\d+)`, 'm').exec(page)?.[1])
     return pages.reduce((sum, page) => sum + total('quorum_read_keys', page), total('executed_commands', pages[0]))
   }
 

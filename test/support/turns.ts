@@ -1,3 +1,4 @@
+import { Contender } from '../../src/consensus/node/flow/fair-queue.ts'
 import type { MemoryBudget } from '../../src/consensus/node/flow/memory-budget.ts'
 
 const BUSY_WORK = 1 << 30
@@ -7,11 +8,11 @@ const BUSY_WORK = 1 << 30
  * connection then runs only one command each second.
  */
 export function withholdTurns({ scheduler }: MemoryBudget): () => void {
-  const { room } = scheduler
-  scheduler.room = () => ({ work: 0, roundTripMs: 0 })
-  scheduler.heavyWork += BUSY_WORK
+  const [{ room }, crowd] = [scheduler, new Contender()]
+  scheduler.room = () => ({ ...room(), work: 0 })
+  scheduler.submitted(crowd, BUSY_WORK, BUSY_WORK)
   return () => {
     scheduler.room = room
-    scheduler.heavyWork -= BUSY_WORK
+    scheduler.charge(crowd, 0, BUSY_WORK)
   }
 }

@@ -24,6 +24,9 @@ export interface Clock {
   idle?(): number
 }
 
+/** What flow control needs of a {@link Clock}. */
+export type LoopClock = Omit<Clock, 'wall' | 'every'>
+
 /** Resolves after `ms` on the clock. */
 export function pause(clock: Clock, ms: number): Promise<void> {
   return new Promise((resolve) => clock.after(ms, resolve))

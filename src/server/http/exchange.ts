@@ -3,7 +3,8 @@ import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
-import { GIVE_UP_MS, MAX_DEFERRED_MS, OVERDUE } from '../../consensus/node/flow/scheduler.ts'
+import { MAX_DEFERRED_MS, OVERDUE } from '../../consensus/node/flow/scheduler.ts'
+import { GIVE_UP_MS } from '../../consensus/node/flow/share.ts'
 import { type CallError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
 import { BadRequest, MAX_HEADER_BYTES } from './request.ts'
@@ -95,7 +96,7 @@ export class HttpConnection {
       pinnedBytes: () => (this.#awaitsClient ? this.account.bytes : 0),
       disconnect: () => this.#cutOff(),
     })
-    this.account.share.hasDeadline = true
+    this.account.share.setDeadline(true)
     omitAbortTraces(socket)
     socket.once('close', () => {
       this.closeAfterResponse()
@@ -131,7 +132,7 @@ export class HttpConnection {
   }
 
   get #awaitsTurn(): boolean {
-    return this.account.share.onTurn !== null
+    return this.account.share.isWaiting
   }
 
   /** Whether the running request waits for its body or for its response to be read, or is an endless stream. */

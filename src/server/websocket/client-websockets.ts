@@ -112,8 +112,6 @@ class ClientConnection {
   inFlightBytes = 0
   /** The memory of all requests so far, including those that were refused. */
   requestedBytes = 0
-  /** The iteration of the event loop whose requests the share of the connection counts. */
-  iteration = 0
   /** The encoded responses of this turn. */
   parts: Uint8Array[] = []
   /** Frames not yet written to the socket. */
@@ -171,9 +169,6 @@ export class ClientWebSockets {
   #connectionsToFlush: ClientConnection[] = []
   /** The client URLs last sent to all admitted clients. */
   #sentUrls: readonly string[]
-  /** Counts the iterations of the event loop that have had requests. */
-  #iteration = 0
-  #isIterating = false
   /** The number of connections dropped for a protocol violation, a failed handshake, or the memory budget. */
   dropped = 0
 
@@ -282,20 +277,12 @@ export class ClientWebSockets {
   #hasTurn(connection: ClientConnection, bytes: Uint8Array): boolean {
     const { share } = connection.account
     const { length } = bytes
-    if (!this.#isIterating) this.#runtime.soon(this.#endIteration)
-    this.#isIterating = true
-    share.recentRequests = countMessages(bytes) + (connection.iteration === this.#iteration ? share.recentRequests : 0)
-    connection.iteration = this.#iteration
+    share.countRequests(countMessages(bytes))
     // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
     if (share.isNewcomer && connection.requestedBytes + length <= NEWCOMER_BYTES) return true
     // A refusal is cheap only for a small message.
-    share.hasDeadline = length <= this.#replica.budget.smallBytes
+    share.setDeadline(length <= this.#replica.budget.smallBytes)
     return share.ask(length, () => this.#handleDeferred(connection)) > 0
-  }
-
-  readonly #endIteration = (): void => {
-    this.#iteration++
-    this.#isIterating = false
   }
 
   /** Handles the deferred message whose turn it is, and the later ones until one must wait. */

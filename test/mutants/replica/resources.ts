@@ -30,12 +30,12 @@ export const RESOURCE_USE: readonly Mutant[] = [
   },
   {
     name: 'resources: a burst of requests needs no turn',
-    patches: [{ file: 'server/websocket/client-websockets.ts', from: 'countMessages(bytes) +', to: '' }],
+    patches: [{ file: 'server/websocket/client-websockets.ts', from: 'countMessages(bytes))', to: '0)' }],
     detector: { by: 'test', file: 'server/websocket/client-websockets.test.ts' },
   },
   {
     name: 'resources: a burst of requests never ends',
-    patches: [{ file: 'server/websocket/client-websockets.ts', from: 'this.#iteration++', to: '' }],
+    patches: [{ file: 'consensus/node/flow/scheduler.ts', from: 'this.#iteration++', to: '' }],
     detector: { by: 'test', file: 'server/websocket/client-websockets.test.ts' },
   },
   {

@@ -234,13 +234,13 @@ test('an admitted client is never evicted by unauthenticated connections', async
 test('a crowd that waits for its first turns is not evicted, and delays no newcomer on another route', async () => {
   const { budget } = requestsOf(replicas.replica(0))
   const restore = withholdTurns(budget)
-  const { newcomerWork, waiting } = budget.scheduler
+  const { newcomerWork } = budget.scheduler
   newcomerWork.set('get keys', 1 << 20)
   const port = Number(new URL(replicas.url(0)).port)
   const sockets = await Promise.all(Array.from({ length: MAX_UNAUTHENTICATED + 20 }, () => silent(port)))
   try {
     for (const socket of sockets) socket.write('GET /keys HTTP/1.1\r\nHost: localhost\r\n\r\n')
-    await until(() => waiting.size > MAX_UNAUTHENTICATED, 'the crowd waits')
+    await until(() => budget.scheduler.waiting > MAX_UNAUTHENTICATED, 'the crowd waits')
     await pause(300)
     for (let n = 0; n < 5; n++) assert.is((await ask(replicas.url(0), 'GET', '/kv/none')).status, 404)
     assert.is(sockets.filter(({ closed }) => closed).length, 0)

@@ -4,6 +4,7 @@ import { type AddressInfo, connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
+import type { Contender } from '../../../src/consensus/node/flow/fair-queue.ts'
 import { ErrorCode } from '../../../src/core/base/errors.ts'
 import { HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
 import { bad } from '../../../src/server/http/request.ts'
@@ -132,8 +133,9 @@ test('the requests of a closed connection are aborted without stack traces, and 
 async function afterWait(request: string, wait: (socket: Socket) => Promise<unknown>): Promise<[string, number]> {
   const { budget } = new FakeRequests(0)
   budget.scheduler.newcomerWork.set('', 1 << 20)
-  budget.scheduler.ask = (share, onTurn) => {
-    share.onTurn = onTurn
+  let waiting: Contender | undefined
+  budget.scheduler.ask = (contender, onTurn) => {
+    waiting = Object.assign(contender, { onTurn })
     return 0
   }
   let served = 0
@@ -149,7 +151,7 @@ async function afterWait(request: string, wait: (socket: Socket) => Promise<unkn
   socket.write(request.replace('\r\n', '\r\nConnection: close\r\n'))
   await until(() => connection !== undefined, 'the request')
   await wait(socket)
-  connection?.account.share.onTurn?.(1)
+  waiting?.onTurn?.(1)
   const status = (await response).slice(9, 12)
   await once(server.close(), 'close')
   return [status, served]

@@ -108,7 +108,6 @@ test('a client whose requests are all refused at once stays a newcomer, but need
   withPort((port, { budget }) => {
     withholdTurns(budget)
     budget.scheduler.newcomerWork.set('', 30e6)
-    budget.scheduler.heavyWork = 30e6
     const send = port.connect('s')
     for (let count = 0; count < 10; count++) {
       send(1, 1)

@@ -1,8 +1,11 @@
 /** The memory that clients make a replica hold. `docs/memory.md` describes it for operators. */
+
+import type { LoopClock } from '../../base/clock.ts'
 import { COMMAND_LIMITS, type CommandLimits } from '../../execution/allowance.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import { less } from './miscounts.ts'
-import { type LoopClock, Scheduler, Share } from './scheduler.ts'
+import { Scheduler } from './scheduler.ts'
+import { Share } from './share.ts'
 import { Uploads } from './uploads.ts'
 
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
@@ -196,7 +199,7 @@ export class MemoryBudget {
    * more than {@link smallBytes} needs {@link reserveReply}.
    */
   get hasReplyRoom(): boolean {
-    return this.#replies.size === 0 && this.#fitsReply && !this.scheduler.isScarce
+    return this.#replies.size === 0 && this.#fitsReply && !this.scheduler.scarcity.isScarce
   }
 
   /** Whether another connection fits. Idle connections must leave some of the shared parts for requests. */
@@ -208,7 +211,7 @@ export class MemoryBudget {
     return {
       budgetUsedBytes: this.#usedBytes,
       budgetLimitBytes: this.limitBytes,
-      budgetWaiting: this.#waiting + this.uploads.waiting.size + this.scheduler.waiting.size,
+      budgetWaiting: this.#waiting + this.uploads.waiting.size + this.scheduler.waiting,
       budgetWaits: this.#waits,
       budgetDisconnections: this.#disconnections,
     }
@@ -357,7 +360,7 @@ export class MemoryBudget {
     let otherBytes = this.#usedBytes - this.#idleBytes
     for (const account of this.#accounts) {
       // A turn may depend on a grant too, because heavy work in flight keeps the others waiting.
-      const isWaiting = account.isWaiting || account.replies.size > 0 || account.share.onTurn !== null
+      const isWaiting = account.isWaiting || account.replies.size > 0 || account.share.isWaiting
       if (isWaiting && account !== this.#own) otherBytes -= account.bytes - pinnedBytesOf(account)
     }
     return otherBytes <= 2 * this.#partBytes
@@ -396,7 +399,7 @@ export class MemoryBudget {
       for (const queue of [this.#small, this.#large])
         for (let left = queue.size; left > 0 && this.#grant(queue); ) left--
       this.uploads.advance()
-      if (this.#replies.size > 0) this.scheduler.addFirst(this.#grantReply)
+      if (this.#replies.size > 0) this.scheduler.first.add(this.#grantReply)
     })
   }
 

@@ -1,5 +1,5 @@
+import type { LoopClock } from '../../base/clock.ts'
 import { less } from './miscounts.ts'
-import type { LoopClock } from './scheduler.ts'
 
 /** One upload is admitted in this time even without room, so that smaller writes cannot keep all of them out. */
 const MAX_GAP_MS = 500

@@ -221,7 +221,7 @@ export class Turns {
     const { core, executor, frames, reads, options } = this.#member
     if (core.isCheckDue(nowMs)) {
       core.linksBehind(frames.behind)
-      options.memoryBudget.scheduler.update(this.#backpressure.check(core, executor.pending, nowMs))
+      options.memoryBudget.scheduler.scarcity.update(this.#backpressure.check(core, executor.pending, nowMs))
     }
     core.tick(nowMs)
     // Without a disk to wait for, journaling releases effects at once: then there is more to take.

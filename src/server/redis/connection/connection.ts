@@ -5,7 +5,8 @@ import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
-import { GIVE_UP_MS, MIN_TURN_WORK } from '../../../consensus/node/flow/scheduler.ts'
+import { GIVE_UP_MS } from '../../../consensus/node/flow/share.ts'
+import { MIN_TURN_WORK } from '../../../consensus/node/flow/work.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
@@ -458,7 +459,7 @@ export class RedisConnection implements Wire {
 
   /** Whether the connection waits only for more input. */
   get #isIdle(): boolean {
-    if (this.#isYielding || this.#lacksMemory || this.#account.share.onTurn !== null) return false
+    if (this.#isYielding || this.#lacksMemory || this.#account.share.isWaiting) return false
     return !this.#pipeline.isBusy && !this.#isUnread && this.#unwritten === null
   }
 

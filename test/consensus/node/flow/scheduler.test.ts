@@ -1,7 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
-import { Scheduler, Share } from '../../../../src/consensus/node/flow/scheduler.ts'
+import { Scheduler } from '../../../../src/consensus/node/flow/scheduler.ts'
+import { Share } from '../../../../src/consensus/node/flow/share.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { withholdTurns } from '../../../support/turns.ts'
 
@@ -20,7 +21,7 @@ function setUp() {
   /** Lets time pass in turns of 10 ms, of which the event loop is idle for this share. */
   const pass = async (ms: number, { isLagging = true, idleShare = 0 } = {}) => {
     for (const endMs = time.now + ms; time.now < endMs; idleMs += 10 * idleShare) {
-      scheduler.update(isLagging)
+      scheduler.scarcity.update(isLagging)
       await time.run(time.now + 10)
     }
   }
@@ -31,14 +32,14 @@ test('time is scarce only while the replica lags and is saturated', async () => 
   const { time, scheduler, pass } = setUp()
   const isScarceAfter = async (options: Parameters<typeof pass>[1]) => {
     await pass(250, options)
-    return scheduler.isScarce
+    return scheduler.scarcity.isScarce
   }
   assert.not.ok(await isScarceAfter({ isLagging: false }))
   assert.ok(await isScarceAfter({ idleShare: 0.4 }))
   assert.not.ok(await isScarceAfter({ idleShare: 0.6 }))
   assert.ok(await isScarceAfter({ idleShare: 0 }))
   await time.run(time.now + 2000)
-  assert.not.ok(scheduler.isScarce, 'a member that has ended leaves no shortage behind')
+  assert.not.ok(scheduler.scarcity.isScarce, 'a member that has ended leaves no shortage behind')
 })
 
 test('pipelines get a slice each second while time is scarce, and go on when the replica has caught up', async () => {
@@ -80,7 +81,7 @@ function startHeavy({ time, budget }: ReturnType<typeof setUp>, bytes: number, m
     turnsMs.push(time.now)
     const charge = share.submitted(bytes, 1)
     time.after(1, () => {
-      share.meteredNs += meteredNs
+      share.metered(meteredNs, 1)
       charge(10)
       ask()
     })
@@ -124,7 +125,7 @@ test('a light connection never waits, and a newcomer that is taken for heavy wai
 test('watches that have kept no connection waiting leave no debt', async () => {
   const context = setUp()
   const { share } = context.budget.open()
-  share.recentRequests = 20
+  share.countRequests(20)
   for (let count = 0; count < 10_000; count++) {
     assert.ok(share.ask(100, () => assert.unreachable()) > 0)
     share.submitted(0, 0)(10)
@@ -146,7 +147,8 @@ test('without room, each connection runs a command each second, whatever its deb
   const counts = [0, 0, 0]
   for (const at of counts.keys()) {
     const { share } = budget.open()
-    share.finish = at * 1e9
+    share.ask(LONG_BYTES, () => {})
+    share.submitted(at * 1e9, 1)(10)
     const run = () => {
       counts[at] = (counts[at] as number) + 1
       share.ask(LONG_BYTES, run)
@@ -163,11 +165,11 @@ test('requests with a deadline are refused at it, however many wait and however 
   budget.scheduler.newcomerWork.set('', 9e6)
   for (let count = 0; count < 1000; count++) {
     const { share } = budget.open()
-    share.hasDeadline = count >= 10
+    share.setDeadline(count >= 10)
     share.ask(100, () => {})
   }
   await time.run(2100)
-  assert.is(budget.scheduler.waiting.size, 8)
+  assert.is(budget.scheduler.waiting, 8)
 })
 
 test('the memory of connections that wait for a turn does not hold up the large reply that they wait for', async () => {
@@ -184,7 +186,7 @@ test('the memory of connections that wait for a turn does not hold up the large 
 test('a connection becomes light again after two cheap requests, also if its port serves them by itself', () => {
   for (const isSubmitted of [true, false]) {
     const { share } = setUp().budget.open()
-    share.meteredNs = 5e6
+    share.metered(5e6, 1)
     share.submitted(30, 1)(10)
     const areHeavy = [0, 1, 2].map(() => {
       assert.ok(share.ask(30, () => assert.unreachable()) > 0)
@@ -246,11 +248,11 @@ test('after a large reply that took over 50 ms, the next one waits for twice tha
   })
   const reply = (owner: Scheduler, tookMs: number) => () => {
     extraMs += tookMs
-    if (startsMs.push(time.now) % 3 > 0) owner.addFirst(reply(owner, tookMs))
+    if (startsMs.push(time.now) % 3 > 0) owner.first.add(reply(owner, tookMs))
   }
-  scheduler.addFirst(reply(scheduler, 0))
+  scheduler.first.add(reply(scheduler, 0))
   await time.run(1000)
-  slow.addFirst(reply(slow, 80))
+  slow.first.add(reply(slow, 80))
   await time.run(2000)
   assert.equal(startsMs, [0, 0, 0, 1000, 1160, 1320])
 })

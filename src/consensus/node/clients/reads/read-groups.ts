@@ -210,10 +210,7 @@ export class AppliedReads {
       if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {
         const work = results.read(this.#machine, bytes, commandStart, commandEnd, allowance, 0, trial)
         this.work += work
-        if (share !== undefined) {
-          share.meteredNs += work
-          share.meteredCommands++
-        }
+        share?.metered(work, 1)
         if (work > LARGE_READ_WORK) this.#isBusy = true
       } else results.add(Status.crowded, NOTHING)
     }

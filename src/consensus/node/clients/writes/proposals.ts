@@ -204,11 +204,7 @@ export class Proposals implements TurnPart {
       const growth = growths[i] ?? 0
       const halt = halts.size === 0 ? undefined : halts.get(i)
       this.#allowances.release(entry, growth)
-      const share = entry.requester.account?.share
-      if (share !== undefined) {
-        share.meteredNs += works[i] ?? 0
-        share.meteredCommands += counts[i] ?? 0
-      }
+      entry.requester.account?.share.metered(works[i] ?? 0, counts[i] ?? 0)
       if (entry.requester.profiles !== undefined) entry.addProfiles(profiles[i] ?? [])
       if (entry.remainder === null && halt === undefined) {
         this.#resends.completed(entry, size)

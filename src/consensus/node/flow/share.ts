@@ -1,0 +1,142 @@
+import { COMMAND_WORK } from '../../execution/batch-execution.ts'
+import { Contender } from './fair-queue.ts'
+import type { Scheduler } from './scheduler.ts'
+import { LIGHT_WORK, MIN_TURN_WORK, UNIT_NS } from './work.ts'
+
+/** More requests in one iteration make a connection heavy, because a refusal takes time but is never in flight. */
+const LIGHT_REQUESTS = 8
+
+/** Unparsed input is taken to have as many commands as the last request, if their size is then within these bounds. */
+const MIN_COMMAND_BYTES = 32
+const MAX_COMMAND_BYTES = 1024
+
+/** Each cheap request divides the predicted work of the next command by this. */
+const DECAY = 16
+
+/** A client that ends its input this long after its last request has given up. One that half-closes does so at once. */
+export const GIVE_UP_MS = 500
+
+/**
+ * The share of one connection in the time of its replica. Its port asks it for turns, and the replica charges it. It
+ * predicts the work of the input from the last commands.
+ */
+export class Share {
+  readonly #scheduler: Scheduler
+  readonly #contender = new Contender()
+  #kind = ''
+  #isNewcomer = true
+  #isHeavy = false
+  #flightWork = 0
+  #lastCommands = 1
+  /** The requests that the port has counted in this iteration of the event loop, and its number. */
+  #recentRequests = 0
+  #iteration = 0
+  /** The work that the state machine has metered since the last response, in ns, and the commands that caused it. */
+  #meteredNs = 0
+  #meteredCommands = 0
+
+  constructor(scheduler: Scheduler) {
+    this.#scheduler = scheduler
+  }
+
+  /** The predicted work of a command, beyond {@link COMMAND_WORK} and its size: its execution and its result. */
+  get extraWork(): number {
+    return this.#contender.extraWork
+  }
+
+  /** Whether recent newcomers predict the commands of the connection, because none of its own is known yet. */
+  get isNewcomer(): boolean {
+    return this.#isNewcomer
+  }
+
+  /** Whether the connection was not light when it last asked for a turn. */
+  get isHeavy(): boolean {
+    return this.#isHeavy
+  }
+
+  get isWaiting(): boolean {
+    return this.#contender.onTurn !== null
+  }
+
+  /** Only newcomers of the same kind predict each other. A port may use a small set of kinds. */
+  setKind(kind: string): void {
+    this.#kind = kind
+  }
+
+  /** Says whether the port refuses the waiting input when it is late. It then gets a turn of 0 work, at no cost. */
+  setDeadline(hasDeadline: boolean): void {
+    this.#contender.hasDeadline = hasDeadline
+  }
+
+  /** Counts requests that have arrived. It is for a port that may respond to them at once. */
+  countRequests(count: number): void {
+    const { iteration } = this.#scheduler
+    this.#recentRequests = count + (iteration === this.#iteration ? this.#recentRequests : 0)
+    this.#iteration = iteration
+  }
+
+  /**
+   * Asks to parse and submit input of this size. Returns the work that may be submitted now; any turn allows one
+   * command. After 0, `onTurn` is called with the work of a later turn. A further call keeps the place in the queue.
+   *
+   * @param count the number of commands in the input, if it is known
+   */
+  ask(bytes: number, onTurn: (work: number) => void, count?: number): number {
+    const contender = this.#contender
+    if (contender.isUnused) {
+      contender.extraWork = Math.floor(contender.extraWork / DECAY)
+      contender.isUnused = this.#isNewcomer = false
+    } else if (this.#isNewcomer) contender.extraWork = this.#scheduler.newcomerWork.get(this.#kind) ?? 0
+    const commands =
+      count ?? Math.max(Math.min(this.#lastCommands, bytes / MIN_COMMAND_BYTES), bytes / MAX_COMMAND_BYTES, 1)
+    contender.inputWork = bytes + commands * (COMMAND_WORK + contender.extraWork)
+    this.#isHeavy = this.#flightWork + contender.inputWork > LIGHT_WORK || this.#recentRequests > LIGHT_REQUESTS
+    if (this.#isHeavy) return this.#scheduler.ask(contender, onTurn)
+    if (contender.onTurn !== null) this.cancel()
+    return MIN_TURN_WORK
+  }
+
+  /** Gives up the place in the queue, if the connection has one. */
+  cancel(): void {
+    this.#scheduler.cancel(this.#contender)
+  }
+
+  /** Adds work that the state machine has metered, in ns, to the next response. */
+  metered(ns: number, commands: number): void {
+    this.#meteredNs += ns
+    this.#meteredCommands += commands
+  }
+
+  /** Counts a request as in flight. Returns the function to call once, with the size of its results. */
+  submitted(bytes: number, commands: number): (resultBytes: number) => void {
+    const scheduler = this.#scheduler
+    const contender = this.#contender
+    const isHeavy = this.#isHeavy
+    const knownWork = bytes + commands * COMMAND_WORK
+    const work = knownWork + commands * contender.extraWork
+    const heavyWork = isHeavy ? work : 0
+    contender.isUnused = false
+    this.#lastCommands = commands
+    this.#flightWork += work
+    scheduler.submitted(contender, work, heavyWork)
+    return (resultBytes) => {
+      this.#flightWork -= work
+      const extraWork = Math.ceil(this.#meteredNs / UNIT_NS) + resultBytes
+      // The size of a command predicts its own work, and not that of smaller commands after it.
+      if (resultBytes > 0) this.#learn(Math.max(extraWork - bytes, 0) / (this.#meteredCommands || commands || 1))
+      this.#meteredNs = this.#meteredCommands = 0
+      if (isHeavy || extraWork > LIGHT_WORK) scheduler.charge(contender, knownWork + extraWork, heavyWork)
+    }
+  }
+
+  /** Updates the predictions after commands with this much extra work each. */
+  #learn(extraWork: number): void {
+    const contender = this.#contender
+    const usual = Math.ceil(extraWork)
+    const { newcomerWork } = this.#scheduler
+    if (this.#isNewcomer)
+      newcomerWork.set(this.#kind, Math.floor((3 * (newcomerWork.get(this.#kind) ?? 0) + usual) / 4))
+    contender.extraWork = this.#isNewcomer ? usual : Math.max(usual, Math.floor(contender.extraWork / DECAY))
+    this.#isNewcomer = false
+  }
+}

@@ -1,0 +1,12 @@
+/**
+ * Work is counted as admission control counts it: a byte is one unit, and a command `COMMAND_WORK`. From request to
+ * reply, a unit takes about this many ns, which converts the work that a state machine has metered.
+ */
+export const UNIT_NS = 8
+export const WORK_PER_MS: number = 1e6 / UNIT_NS
+
+/** A connection is light while it has at most this much work in flight and in its input. */
+export const LIGHT_WORK: number = 0.2 * WORK_PER_MS
+
+/** The work of the smallest turn. */
+export const MIN_TURN_WORK: number = WORK_PER_MS
