@@ -37,14 +37,4 @@ test('only the replica of 1,500 pipelines of large HTTP transactions is known to
   }
 })
 
-test('messages of 2,000 transactions are known to starve the writers of their replica, but no health check', () => {
-  const client = { kind: 'http', replica: 1, lastError: 'too many commands are waiting' } as const
-  assert.ok(isKnownStarvation(client, [CROWD], false))
-  assert.not(isKnownStarvation({ ...client, lastError: 'got y' }, [CROWD], false))
-  assert.not(isKnownStarvation({ ...client, kind: '/livez' }, [CROWD], false))
-  for (const other of [{ replica: 0 }, { connections: 300 }, { depth: 100 }]) {
-    assert.not(isKnownStarvation(client, [{ ...CROWD, ...other }], false))
-  }
-})
-
 test.run()

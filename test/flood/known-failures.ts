@@ -2,9 +2,8 @@
 import type { CrowdPlan } from './crowd.ts'
 import type { SmallClient } from './small-clients.ts'
 
-/** The errors at a replica that has given up its clients or stalls, and at one whose queue of writes is full. */
+/** The errors at a replica that has given up its clients, or stalls. */
 const LAGS = /catching up|aborted|no reply|no response/
-const QUEUE_IS_FULL = /too many commands|timed out|still unknown|no response/
 
 /**
  * Returns whether these crowds are known to starve this client, with the error that it got.
@@ -18,7 +17,6 @@ export function isKnownStarvation(
 ): boolean {
   const beside = plans.filter((plan) => plan.replica === replica)
   if (beside.some(hasLargeHttpTransactions) && LAGS.test(lastError)) return true
-  if (beside.some(hasDeepTransactions) && !kind.startsWith('/') && QUEUE_IS_FULL.test(lastError)) return true
   const connections = beside.reduce((sum, plan) => sum + plan.connections, 0)
   const isUngreeted = /no response from \S+ within 1000 ms/.test(lastError)
   return kind === 'websocket' && isUngreeted && isCatchingUp && connections >= 900
@@ -26,8 +24,4 @@ export function isKnownStarvation(
 
 function hasLargeHttpTransactions({ port, request, size, connections, depth }: CrowdPlan): boolean {
   return port === 'http' && request === 'transaction' && size >= 1_000_000 && connections >= 1500 && depth >= 100
-}
-
-function hasDeepTransactions({ port, request, connections, depth, client }: CrowdPlan): boolean {
-  return port === 'websocket' && request === 'transaction' && client === 'reads' && connections >= 600 && depth >= 2000
 }

@@ -13,6 +13,6 @@ export function withholdTurns({ scheduler }: MemoryBudget): () => void {
   scheduler.submitted(crowd, BUSY_WORK, BUSY_WORK)
   return () => {
     scheduler.room = room
-    scheduler.charge(crowd, 0, BUSY_WORK)
+    scheduler.charge(crowd, 0, BUSY_WORK, null)
   }
 }

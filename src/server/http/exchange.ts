@@ -3,7 +3,7 @@ import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
-import { MAX_DEFERRED_MS, OVERDUE } from '../../consensus/node/flow/scheduler.ts'
+import { OVERDUE } from '../../consensus/node/flow/scheduler.ts'
 import { GIVE_UP_MS } from '../../consensus/node/flow/share.ts'
 import { type CallError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
@@ -224,12 +224,13 @@ export class HttpConnection {
     // A turn serves one request. The next one is enough to show that the connection is not light.
     const requests = Math.min(1 + this.#waiting.length, 2)
     if (requests === 1 && MONITORING.test(reply.request.url ?? '')) return this.#serve(reply)
-    const askedMs = performance.now()
+    const [{ share }, work] = [this.account, requests * REQUEST_WORK]
     const onTurn = () => {
-      if (performance.now() - askedMs > MAX_DEFERRED_MS) reply.refuse(ErrorCode.busy, OVERDUE)
+      if (share.isLate(work)) reply.refuse(ErrorCode.busy, OVERDUE)
       else if (reply.open) this.#serve(reply)
     }
-    if (this.account.share.ask(requests * REQUEST_WORK, onTurn, requests) > 0) return this.#serve(reply)
+    share.received(work)
+    if (share.ask(work, onTurn, requests) > 0) return this.#serve(reply)
     this.#hasWaited = true
   }
 

@@ -13,20 +13,23 @@ import {
 } from '../../consensus/codec/client.ts'
 import { CLIENT_VERSION, MAX_RESULTS_BYTES, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../../consensus/codec/limits.ts'
 import { readToken, union } from '../../consensus/codec/token.ts'
-import { MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
+import { COMMAND_WORK } from '../../consensus/execution/batch-execution.ts'
+import { GROUP_COUNT_AT, MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
 import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import type { GroupResponse, Requests } from '../../consensus/node/base/requests.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
 import { less } from '../../consensus/node/flow/miscounts.ts'
-import { MAX_DEFERRED_MS, OVERDUE } from '../../consensus/node/flow/scheduler.ts'
+import { OVERDUE } from '../../consensus/node/flow/scheduler.ts'
 import { acceptedSecrets, type Secrets } from '../../consensus/tls/secrets.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
+import { readU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { countMessages, frames } from '../../core/codec/frame.ts'
 import { MAX_FRAME_BYTES } from '../../core/codec/primitives/limits.ts'
 import { localUsers } from '../../store/requests.ts'
 import { type Exchange, proofOf } from '../../store/users/credentials.ts'
+import { Backlog } from './backlog.ts'
 
 /** A connection is closed if its client does not send its part of the handshake in this time. */
 const HANDSHAKE_TIMEOUT_MS = 3000
@@ -62,6 +65,9 @@ const SILENT_CLIENT_MS = 32_000
 /** Until its first response, a client needs no turn for this much: a few small requests. */
 const NEWCOMER_BYTES = 4 << 10
 
+/** A connection that waits for a turn reads this much ahead, because a paused socket hides the age of its input. */
+const READ_AHEAD_BYTES = 2 << 20
+
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
 export const CLIENT_SOCKET_OPTIONS: SocketOptions = {
@@ -92,11 +98,6 @@ export interface Authenticator {
   onInvalidated(principal: Principal, listener: () => void): () => void
 }
 
-interface Deferred {
-  readonly bytes: Uint8Array
-  readonly sinceMs: number
-}
-
 /** One client's WebSocket. `socket` is null once it has closed, because using a closed socket throws. */
 class ClientConnection {
   readonly nonce = randomBytes(NONCE_BYTES)
@@ -119,9 +120,9 @@ class ClientConnection {
   unsentBytes = 0
   /** The memory of an incomplete message, and the room that is reserved for its next chunks. */
   inputBytes = 0
-  /** The messages that wait for a turn, and their memory. They pause the socket. */
-  deferred: Deferred[] = []
-  deferredBytes = 0
+  readonly backlog = new Backlog()
+  /** Whether the backlog pauses the socket. */
+  isFull = false
   /** The bytes in the socket's own buffer, when they were last counted. */
   bufferedBytes = 0
   readonly account: Account
@@ -138,18 +139,18 @@ class ClientConnection {
   }
 
   get #isPaused(): boolean {
-    return this.deferred.length > 0 || this.account.isWaiting
+    return this.isFull || this.account.isWaiting
   }
 
   /** Makes the account count what is in memory now. It may disconnect any client, including this one. */
   count(): void {
     const { account } = this
-    const more = this.inputBytes + this.deferredBytes + this.inFlightBytes + this.#outputBytes - account.bytes
+    const more = this.inputBytes + this.backlog.heldBytes + this.inFlightBytes + this.#outputBytes - account.bytes
     if (more > 0) account.take(more)
     else account.release(-more)
   }
 
-  /** Reads from the socket again, unless messages are deferred or a reservation waits. */
+  /** Reads from the socket again, unless the backlog is full or a reservation waits. */
   resume(): void {
     if (!this.#isPaused) this.socket?.resume?.()
   }
@@ -264,53 +265,60 @@ export class ClientWebSockets {
     connection.inputBytes = 0
     if (!binary) return this.#drop(connection, 'invalid WebSocket message: must be binary, got text')
     if (bytes.length > this.#replica.budget.smallBytes) connection.account.uploaded()
-    const needsTurn = connection.stage === 'admitted'
-    if (connection.deferred.length === 0 && (!needsTurn || this.#hasTurn(connection, bytes)))
-      return this.#handle(connection, bytes)
-    connection.deferred.push({ bytes: bytes.slice(), sinceMs: this.#runtime.now() })
-    connection.deferredBytes += bytes.length + BUFFER_OVERHEAD_BYTES
-    connection.socket?.pause?.()
-    connection.count()
-  }
-
-  /** Returns whether the next message may be handled now. If not, it must be deferred. */
-  #hasTurn(connection: ClientConnection, bytes: Uint8Array): boolean {
-    const { share } = connection.account
-    const { length } = bytes
-    share.countRequests(countMessages(bytes))
-    // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
-    if (share.isNewcomer && connection.requestedBytes + length <= NEWCOMER_BYTES) return true
-    // A refusal is cheap only for a small message.
-    share.setDeadline(length <= this.#replica.budget.smallBytes)
-    return share.ask(length, () => this.#handleDeferred(connection)) > 0
-  }
-
-  /** Handles the deferred message whose turn it is, and the later ones until one must wait. */
-  #handleDeferred(connection: ClientConnection): void {
-    const { smallBytes } = this.#replica.budget
-    const isLate = ({ bytes, sinceMs }: Deferred) =>
-      bytes.length <= smallBytes && this.#runtime.now() - sinceMs > MAX_DEFERRED_MS
-    for (let message = connection.deferred.shift(); message !== undefined; ) {
-      const { bytes } = message
-      connection.deferredBytes -= bytes.length + BUFFER_OVERHEAD_BYTES
-      connection.count()
-      this.#handle(connection, bytes, isLate(message))
-      const [next] = connection.deferred
-      const isDue = next !== undefined && (isLate(next) || this.#hasTurn(connection, next.bytes))
-      message = isDue ? connection.deferred.shift() : undefined
+    if (connection.stage === 'admitted') {
+      connection.account.share.received(bytes.length, countMessages(bytes))
+      connection.backlog.add(bytes)
+      return this.#runTurns(connection, 0)
     }
-    connection.resume()
+    this.#handle(connection, bytes, false)
+    this.flush()
   }
 
-  #handle(connection: ClientConnection, bytes: Uint8Array, isOverdue = false): void {
+  /** Handles requests until `work` is spent, and then for as long as further turns are granted at once. */
+  #runTurns(connection: ClientConnection, work: number): void {
+    const { backlog, account } = connection
+    const { budget } = this.#replica
+    for (let leftWork = work; backlog.bytes > 0; ) {
+      // A refusal is cheap only for a small message.
+      account.share.setDeadline(backlog.firstBytes <= budget.smallBytes)
+      const isLate = account.share.isLate(backlog.bytes)
+      if (!isLate && leftWork <= 0) leftWork = this.#ask(connection)
+      if (!isLate && leftWork === 0) break
+      const request = backlog.take()
+      const commands = this.#handle(connection, request, isLate)
+      if (!isLate) leftWork -= request.length + commands * (COMMAND_WORK + account.share.extraWork)
+    }
+    backlog.retain()
+    const wasFull = connection.isFull
+    connection.isFull = backlog.bytes > 0 && (backlog.heldBytes >= READ_AHEAD_BYTES || !budget.hasSpareRoom)
+    if (connection.isFull) connection.socket?.pause?.()
+    else if (wasFull) connection.resume()
+    connection.count()
+    // Flushes immediate responses: refusals and most stale reads. The others are sent at the end of their turn.
+    this.flush()
+  }
+
+  /** Returns the work that the connection may submit now, or 0 if it must wait for its turn. */
+  #ask(connection: ClientConnection): number {
+    const { backlog, account, requestedBytes } = connection
+    // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
+    if (account.share.isNewcomer && requestedBytes + backlog.bytes <= NEWCOMER_BYTES) return Number.POSITIVE_INFINITY
+    return account.share.ask(backlog.bytes, (work) => this.#runTurns(connection, work))
+  }
+
+  /** Returns the number of commands in the request that the bytes contain, but at least 1. */
+  #handle(connection: ClientConnection, bytes: Uint8Array, isOverdue: boolean): number {
+    let commands = 1
     try {
-      decodeFromClient(bytes, (message) => this.#onClientMessage(connection, message, isOverdue))
+      decodeFromClient(bytes, (message) => {
+        if (message.type === ClientMessageType.request) commands = readU32(message.group, GROUP_COUNT_AT) || 1
+        this.#onClientMessage(connection, message, isOverdue)
+      })
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       this.#drop(connection, error.message)
     }
-    // Flushes immediate responses: refusals and most stale reads. The others are sent at the end of their turn.
-    this.flush()
+    return commands
   }
 
   #onClientMessage(connection: ClientConnection, message: FromClient, isOverdue: boolean): void {
@@ -525,7 +533,7 @@ export class ClientWebSockets {
     connection.unsubscribe()
     this.#connections.delete(connection)
     if (connection.stage !== 'admitted') this.#endHandshake(connection)
-    connection.deferred = []
+    connection.backlog.clear()
     connection.parts = []
     connection.unsent = []
   }

@@ -69,16 +69,19 @@ export function drawWave(seed: number): Wave {
   return { roundTripMs: random.pick([1, 80]), crowds: [{ ...draw(), client: 'reads' }, ...others] }
 }
 
-/** Runs `body` with three replicas that have the data of the flood, and whose work takes time. */
+/**
+ * Runs `body` with three replicas that have the data of the flood, and whose work takes time. With a `speed` of 10,
+ * commands take about as long as on a real replica.
+ */
 export function withBusySites(
   roundTripMs: number,
   body: (cluster: Sites) => Promise<void>,
-  options: SitesOptions = {},
+  { speed = 1, ...options }: SitesOptions & { readonly speed?: number } = {},
 ): Promise<void> {
   const run = async (cluster: Sites) => {
     await fill(cluster.sites[0])
     await cluster.sleep(2 * roundTripMs)
-    for (const site of cluster.sites) charge(site)
+    for (const site of cluster.sites) charge(site, speed)
     await body(cluster)
   }
   return withSites(run, {
@@ -108,20 +111,21 @@ async function fill(site: Site): Promise<void> {
 }
 
 /** Charges parsing, execution and replies to the process of a site. Its sockets charge their system calls. */
-function charge({ runner, servers, machine, process }: Site): void {
+function charge({ runner, servers, machine, process }: Site, speed: number): void {
+  const works = (ms: number) => process.works(ms / speed)
   const [{ requests }, { replica }] = [runner, servers]
   const broadcast = replica.broadcast.bind(replica)
   replica.broadcast = (notice) => {
-    process.works(3 * (COMMAND_MS + BYTE_MS * notice.length))
+    works(3 * (COMMAND_MS + BYTE_MS * notice.length))
     return broadcast(notice)
   }
   const [read, reader] = [requests.read.bind(requests), new GroupReader()]
   requests.read = (group, mode, respond, ...rest) => {
     if (!isWatch(group)) reader.reopen(group, 0)
     const commandsMs = COMMAND_MS * (isWatch(group) ? 1 : reader.count + 1)
-    process.works(commandsMs + BYTE_MS * group.length)
+    works(commandsMs + BYTE_MS * group.length)
     const reply: Respond = (response) => {
-      process.works(commandsMs + (response.outcome === 'done' ? BYTE_MS * response.results.length : 0))
+      works(commandsMs + (response.outcome === 'done' ? BYTE_MS * response.results.length : 0))
       respond(response)
     }
     read(group, mode, reply, ...rest)
@@ -131,7 +135,7 @@ function charge({ runner, servers, machine, process }: Site): void {
     (bytes, start, end, result) => {
       apply(bytes, start, end, result)
       // The bytes of a command also stand for its messages and its record in the journal.
-      process.works(COMMAND_MS + 3 * BYTE_MS * (end - start) + WORK_MS * result.work + resultByteMs * result.length)
+      works(COMMAND_MS + 3 * BYTE_MS * (end - start) + WORK_MS * result.work + resultByteMs * result.length)
     }
   const { queries } = machine.keyspace
   machine.apply = charged(machine.apply.bind(machine), 0)

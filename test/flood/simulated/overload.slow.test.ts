@@ -147,6 +147,8 @@ test('a request that has waited too long for its turn is refused, and the librar
     const client = await site.library()
     const key = 'k'.repeat(600)
     await client.increment(key)
+    // Its next commands are taken to be as expensive, so they need a turn.
+    await client.get('read/200000')
     const budget = site.runner.shared.memoryBudget
     for (let i = 0; i < 150; i++) {
       const { share } = budget.open()

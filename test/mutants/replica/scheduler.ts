@@ -8,13 +8,18 @@ function mutant(name: string, from: string, to: string, file = 'scheduler.ts'): 
   }
 }
 
-/** Defects after which a crowd starves other connections. */
+/** Returns a mutant that an ordinary application notices. */
+function ordinary(name: string, from: string, to: string, file: string): Mutant {
+  return { ...mutant(name, from, to, file), detector: { by: 'test', file: 'flood/simulated/ordinary.slow.test.ts' } }
+}
+
+/** Defects after which a crowd starves other connections, or loaders slow down an application. */
 export const SCHEDULER: readonly Mutant[] = [
   mutant('metered work is free', 'Math.ceil(this.#meteredNs / UNIT_NS) + resultBytes', 'resultBytes', 'share.ts'),
-  mutant('debt has no cap', '(this.#isOverdueNext && best', '(false && best', 'fair-queue.ts'),
+  mutant('debt has no cap', 'overdue = this.#isOverdueNext ?', 'overdue = false ?', 'fair-queue.ts'),
   mutant('light connections wait too', 'this.#flightWork + contender.inputWork > LIGHT_WORK', 'true', 'share.ts'),
   mutant('the turns of watches leave debt', 'if (isHeavy || extraWork', 'if (heavyWork > 0 || extraWork', 'share.ts'),
-  mutant('without room, no turn is forced', 'next = isForced ?', 'next = false ?'),
+  mutant('without room, no turn is forced', 'overdue = isForced ?', 'overdue = false ?'),
   mutant('a late request is refused only in its turn', '    this.#refuseLate(nowMs)\n', ''),
   mutant(
     'a connection stays heavy',
@@ -23,6 +28,21 @@ export const SCHEDULER: readonly Mutant[] = [
     'share.ts',
   ),
   mutant('stalled work holds up all turns', 'return isStalled || ', 'return '),
+  mutant(
+    'the halves alternate by turns',
+    "(reason === 'debt' ? -work : work)",
+    "(reason === 'debt' ? -1 : 1)",
+    'fair-queue.ts',
+  ),
+  mutant('the halves count only predicted work', 'reason, work - heavyWork)', 'reason, 0)'),
+  mutant('a newcomer gets a whole slice', ' && !contender.isNewcomer', ''),
+  mutant('a turn is whole while time is scarce', ' && !this.scarcity.isScarce', ''),
+  mutant('a small request waits for the window', 'this.#queue.isModest(contender)', 'false'),
+  ordinary('no work goes by age', 'this.#leadWork >= 0', 'true', 'fair-queue.ts'),
+  ordinary('no work goes by growth', 'this.#growthLeadWork < 0', 'false', 'fair-queue.ts'),
+  ordinary('a stream owns the turns by age', 'this.#growthLeadWork < 0', 'true', 'fair-queue.ts'),
+  ordinary('age has no cap', 'MAX_AGE_MS = 1000', 'MAX_AGE_MS = 1e9', 'fair-queue.ts'),
+  ordinary('the window follows the queues', 'idleMs / IDLE_FRACTION', 'flightMs', 'sync-time.ts'),
   mutant('a slow reply is followed by no rest', 'tookMs < LONG_MS', 'true', 'rests.ts'),
   mutant('slices do not give way to new connections', 'return this.#owedMs > 0', 'return false', 'accept-share.ts'),
   mutant(

@@ -278,24 +278,6 @@ function silent(port: number): Promise<Socket> {
   })
 }
 
-test('requests beyond the in-flight byte limit are refused', async () => {
-  const group = encodeGroup([getCommand('none')])
-  // A request counts for more than its bytes; all requests arrive at once.
-  const count = Math.ceil(MAX_IN_FLIGHT_BYTES / 1024)
-  const requests = frame(Array.from({ length: count }, (_, i) => encodeRequest(i, group).slice()))
-  let refused = 0
-  // On a slow machine such a long turn counts as a process pause, after which the replica hangs up.
-  for (let round = 0; round < 5 && refused === 0; round++) {
-    const rawClient = await RawClient.admitted(replicas.url(0))
-    rawClient.socket.send(requests)
-    await until(() => rawClient.responses.length === count || rawClient.closed, 'all responses')
-    refused = rawClient.responses.filter(({ code }) => code === 'busy').length
-    await rawClient.leave()
-    await replicas.replica(0).ready()
-  }
-  assert.ok(refused > 0 && refused < count / 2, `${refused} of ${count}`)
-})
-
 /** The number of clients that replica 0 has dropped. */
 async function dropped(): Promise<number> {
   const { text } = await ask(replicas.url(0), 'GET', '/metrics')

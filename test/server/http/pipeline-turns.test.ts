@@ -134,7 +134,8 @@ async function afterWait(request: string, wait: (socket: Socket) => Promise<unkn
   const { budget } = new FakeRequests(0)
   budget.scheduler.newcomerWork.set('', 1 << 20)
   let waiting: Contender | undefined
-  budget.scheduler.ask = (contender, onTurn) => {
+  budget.scheduler.ask = (contender, bytes, onTurn) => {
+    contender.input.wait(bytes, performance.now())
     waiting = Object.assign(contender, { onTurn })
     return 0
   }

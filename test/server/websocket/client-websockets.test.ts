@@ -3,14 +3,18 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import * as assert from 'uvu/assert'
 import { systemRuntime } from '../../../src/consensus/base/runtime.ts'
-import { encodeHello, encodeRequest } from '../../../src/consensus/codec/client.ts'
+import { ClientMessageType, decodeFromServer, encodeHello, encodeRequest } from '../../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { type Requests, type Respond, requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { Scheduler } from '../../../src/consensus/node/flow/scheduler.ts'
 import { frame } from '../../../src/core/codec/frame.ts'
-import { type Authenticator, ClientWebSockets } from '../../../src/server/websocket/client-websockets.ts'
+import {
+  type Authenticator,
+  ClientWebSockets,
+  MAX_IN_FLIGHT_BYTES,
+} from '../../../src/server/websocket/client-websockets.ts'
 import { putCommand } from '../../../src/store/encoding/commands.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { suite } from '../../support/suite.ts'
@@ -18,11 +22,15 @@ import { withholdTurns } from '../../support/turns.ts'
 
 const test = suite('the time and the memory that client WebSockets take')
 
+const NO_WINDOW = () => ({ work: Number.POSITIVE_INFINITY, roundTripMs: Number.POSITIVE_INFINITY, syncMs: 0 })
+
 /** A port on a virtual clock, whose requests get no response. */
 class Port {
   /** The keys of the submitted requests. */
   readonly submitted: string[] = []
   readonly pending: { readonly frame: WeakRef<ArrayBufferLike>; readonly respond: Respond }[] = []
+  /** The error codes of the responses. */
+  readonly codes: string[] = []
   readonly paused = new Set<string>()
   readonly due: (() => void)[] = []
   readonly webSockets: ClientWebSockets
@@ -47,9 +55,11 @@ class Port {
    * and so on.
    */
   connect(name: string): (count: number, bytes: number, depth?: number) => void {
-    const ignored = { send() {}, markAuthenticated() {}, end() {}, close() {} }
+    const send = (bytes: Uint8Array) =>
+      decodeFromServer(bytes, (message) => message.type === ClientMessageType.response && this.codes.push(message.code))
+    const ignored = { markAuthenticated() {}, end() {}, close() {} }
     const flow = { pause: () => void this.paused.add(name), resume: () => void this.paused.delete(name) }
-    const events = this.webSockets.opened({ remoteAddress: '', bufferedBytes: 0, ...ignored, ...flow })
+    const events = this.webSockets.opened({ remoteAddress: '', bufferedBytes: 0, send, ...ignored, ...flow })
     events.message(encodeHello({ version: CLIENT_VERSION, proof: new Uint8Array(0) }), true)
     return (count, bytes, depth = 1) => {
       for (let id = 1; id <= count; id++) {
@@ -87,13 +97,50 @@ test('a crowd takes turns, each connection in order, and a light client passes i
     a(4, 400_000)
     b(3, 400_000)
     small(2, 1)
-    assert.equal([port.submitted.splice(0).join(' '), [...port.paused]], ['a1 a2 s1 s2', ['a', 'b']])
-    const iterations = Array.from({ length: 3 }, () => {
+    assert.is(port.submitted.splice(0).join(' '), 'a1 a2 s1 s2')
+    const iterations = Array.from({ length: 2 }, () => {
       small(1, 1)
       return port.iteration()
     })
-    assert.equal(iterations, ['s1 b1 b2', 's1 a3 b3', 's1 a4'])
+    assert.equal(iterations, ['s1 b1 b2 a3 a4', 's1 b3'])
+  }))
+
+test('a connection that waits reads 2 MiB ahead, but nothing if memory is short', () =>
+  withPort((port, { budget }) => {
+    const release = withholdTurns(budget)
+    const [a, b] = [port.connect('a'), port.connect('b')]
+    a(20, 100_000)
     assert.equal([...port.paused], [])
+    a(1, 100_000)
+    const others = budget.holdReply(budget.limitBytes / 2)
+    b(1, 100_000)
+    assert.equal([...port.paused], ['a', 'b'])
+    others.close()
+    release()
+    budget.scheduler.room = NO_WINDOW
+    while (port.due.length > 0) port.due.shift()?.()
+    assert.equal([port.submitted.length, [...port.paused]], [22, []])
+  }))
+
+test('a turn ends between two requests of a message, and covers many small messages', () =>
+  withPort((port, { budget }) => {
+    const release = withholdTurns(budget)
+    const [a, b] = [port.connect('a'), port.connect('b')]
+    a(1, 1, 5000)
+    b(5000, 1)
+    release()
+    const count = (keys: string, name: string) => keys.split(name).length - 1
+    const keys = port.iteration()
+    assert.ok([count(keys, 'a'), count(keys, 'b')].every((requests) => requests > 300 && requests < 1000))
+  }))
+
+// The window usually keeps a connection below this limit. It does not count watches, or work that is stalled.
+test('requests beyond the in-flight byte limit are refused', () =>
+  withPort((port, { budget }) => {
+    budget.scheduler.room = NO_WINDOW
+    port.connect('a')(20, 1 << 20)
+    while (port.due.length > 0) port.due.shift()?.()
+    assert.equal([port.submitted.length, port.codes], [MAX_IN_FLIGHT_BYTES >> 20, Array(4).fill('busy')])
   }))
 
 test('the first small request of a client needs no turn, however expensive other newcomers were', () =>
@@ -113,7 +160,7 @@ test('a client whose requests are all refused at once stays a newcomer, but need
       send(1, 1)
       port.pending.pop()?.respond({ outcome: 'refused', code: 'busy', message: 'no room' })
     }
-    assert.equal([port.submitted.length, [...port.paused]], [4, ['s']])
+    assert.equal([port.submitted.length, budget.scheduler.waiting], [4, 1])
   }))
 
 /** Runs `body` with a client past its first 4 KiB, while a crowd has all turns until `release` is called. */
@@ -134,10 +181,10 @@ for (const [count, depth, passed] of [
   test(`a burst of ${count} × ${depth} requests needs turns, although none stays in flight`, () =>
     besideCrowd((port, send, release) => {
       send(count, 1, depth)
-      assert.equal([port.submitted.length, [...port.paused]], [passed, ['s']])
+      assert.equal(port.submitted.length, passed)
       release()
       while (port.due.length > 0) port.due.shift()?.()
-      assert.equal([port.submitted.length, [...port.paused]], [100, []])
+      assert.equal(port.submitted.length, 100)
     }))
 }
 
@@ -152,7 +199,7 @@ test('requests that arrive a few at a time need no turn, also after a burst', ()
     for (let count = 0; count < 10; count++) {
       port.iteration()
       send(2, 1, 4)
-      assert.equal([port.submitted.length, [...port.paused]], [8, []])
+      assert.equal(port.submitted.length, 8)
     }
   }))
 

@@ -140,7 +140,7 @@ export class Site {
   }
 }
 
-export interface Sites extends Pick<PausableCluster, 'network'> {
+export interface Sites extends Pick<PausableCluster, 'network' | 'addedSyncMs'> {
   readonly sites: readonly [Site, Site, Site]
   /** Resolves after this much virtual time. */
   sleep(ms: number): Promise<void>
@@ -175,7 +175,7 @@ export async function withSites(
     return machines[id]
   }
   const run = async (cluster: PausableCluster) => {
-    const { time, members, network } = cluster
+    const { time, members, network, addedSyncMs } = cluster
     const siteOf = (id: number) =>
       new Site(
         cluster,
@@ -189,7 +189,7 @@ export async function withSites(
     for (const { shared } of members) shared.memoryLimit.setOwn(memoryLimitBytes)
     let hasEnded = false
     const ended = sleep(500)
-      .then(() => body({ sites, sleep, network }))
+      .then(() => body({ sites, sleep, network, addedSyncMs }))
       .finally(() => {
         hasEnded = true
       })

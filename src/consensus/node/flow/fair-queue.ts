@@ -1,7 +1,17 @@
-import { LIGHT_WORK } from './work.ts'
+import { InputAge } from './input-age.ts'
+import { LIGHT_WORK, MIN_TURN_WORK, SLICE_WORK, WORK_PER_MS } from './work.ts'
 
 /** After this long, a waiting connection is overdue whatever its debt, and a slice starts whatever is in flight. */
 export const MAX_WAIT_MS = 1000
+
+/** Older input is not preferred, or a deep pipeline would get all turns by age. */
+const MAX_AGE_MS = 1000
+
+/** The most that either half of the work may be ahead of the other. */
+const MAX_LEAD_WORK = 1000 * WORK_PER_MS
+
+/** Why a connection gets a turn. All but `debt` belong to the half by age. */
+export type Reason = 'debt' | 'age' | 'growth' | 'overdue'
 
 /** What the scheduler knows of a connection. Ports use its `Share` instead. */
 export class Contender {
@@ -9,25 +19,39 @@ export class Contender {
   onTurn: ((work: number) => void) | null = null
   /** Since when it waits, in ms. */
   sinceMs = 0
+  readonly input: InputAge = new InputAge()
   /** Whether its port refuses input that is late. */
   hasDeadline = false
+  /** Whether recent newcomers predict its commands, because none of its own is known yet. */
+  isNewcomer = true
   /** The predicted work of its input, and of one command beyond `COMMAND_WORK` and its size. */
   inputWork = 0
   extraWork = 0
-  /** Whether its last turn has submitted no request, because the port served it by itself. */
+  /** The reason for its last turn; null if it did not have to wait. */
+  reason: Reason | null = null
+  /** Whether that turn has submitted no request, because the port served it by itself. */
   isUnused = false
   /** The predicted work that it has submitted while it was heavy, and that has no response yet. */
   heavyWork = 0
-  /** The virtual time at which its charged work ends. */
+  /** The virtual times at which its charged work ends: all of it, and that of its turns by age. */
   finish = 0
+  finishByAge = 0
 }
 
-/** The heavy connections that wait for a turn, and their order (flow.md). */
+/**
+ * The heavy connections that wait for a turn, and their order (flow.md). Half of the work goes to the least debt, so
+ * that a modest client does not wait for a crowd. The other half goes to the oldest input, because an equal share is
+ * not enough for a connection that carries all the requests of an application.
+ */
 export class FairQueue {
   /** The connections that wait, in order of arrival. */
   readonly waiting: Set<Contender> = new Set()
-  /** The virtual time: the {@link Contender.finish} of a connection without debt. */
+  /** The virtual times: the {@link Contender.finish} and {@link Contender.finishByAge} that mean no debt. */
   #now = 0
+  #nowByAge = 0
+  /** How much more work has gone by age than by debt; and within the former, by growth than otherwise. */
+  #leadWork = 0
+  #growthLeadWork = 0
   #isOverdueNext = false
 
   /** Call this when a connection begins to compete. Without debt, it goes before those that are just due. */
@@ -40,8 +64,9 @@ export class FairQueue {
     this.waiting.add(contender)
   }
 
-  remove(contender: Contender): void {
+  remove(contender: Contender, nowMs: number): void {
     contender.onTurn = null
+    contender.input.stop(nowMs)
     this.waiting.delete(contender)
   }
 
@@ -51,18 +76,47 @@ export class FairQueue {
     return first !== undefined && nowMs >= first.sinceMs + MAX_WAIT_MS ? first : undefined
   }
 
-  /** Returns the connection with the least debt. Every other turn goes to an overdue one, if there is one. */
-  next(nowMs: number): Contender | undefined {
-    let [best] = this.waiting
-    if (best === undefined || (this.#isOverdueNext && best === this.overdue(nowMs))) return best
+  /** Returns whose turn is next, in a queue that is not empty. Every other turn goes to an overdue connection. */
+  next(nowMs: number): [Contender, Reason] {
+    const overdue = this.#isOverdueNext ? this.overdue(nowMs) : undefined
+    if (overdue !== undefined) return [overdue, 'overdue']
+    if (this.#leadWork >= 0) return [this.#leastDebt(), 'debt']
+    const reason = this.#growthLeadWork < 0 ? 'growth' : 'age'
+    return [this.#oldest(nowMs, reason), reason]
+  }
+
+  /** Whether the debt and the known input of a connection are together less than a turn, which its half can spare. */
+  isModest({ isNewcomer, finish, heavyWork, inputWork }: Contender): boolean {
+    return !isNewcomer && this.#leadWork > -SLICE_WORK && finish - this.#now + heavyWork + inputWork < MIN_TURN_WORK
+  }
+
+  #leastDebt(): Contender {
+    let [best] = this.waiting as Iterable<Contender> as [Contender]
     for (const other of this.waiting) if (other.finish + other.heavyWork < best.finish + best.heavyWork) best = other
     this.#now = Math.max(this.#now, best.finish)
     return best
   }
 
+  /**
+   * Ties go to the least debt from turns by age. For `growth`, the time for which input has kept arriving counts twice:
+   * a loader only slows down while it waits, whereas the backlog of an application grows. So does that of an endless
+   * stream, which is why only half of this work is given that way.
+   */
+  #oldest(nowMs: number, reason: Reason): Contender {
+    let [best] = this.waiting as Iterable<Contender> as [Contender]
+    let bestMs = 0
+    for (const other of this.waiting) {
+      const spanMs = reason === 'growth' ? other.input.spanMs : 0
+      const ms = Math.min(other.input.oldestMs(nowMs), MAX_AGE_MS) + Math.min(spanMs, MAX_AGE_MS)
+      if (ms > bestMs || (ms === bestMs && other.finishByAge < best.finishByAge)) [best, bestMs] = [other, ms]
+    }
+    this.#nowByAge = Math.max(this.#nowByAge, best.finishByAge)
+    return best
+  }
+
   /** Removes a connection whose turn begins. */
-  take(contender: Contender): void {
-    this.remove(contender)
+  take(contender: Contender, nowMs: number): void {
+    this.remove(contender, nowMs)
     this.#isOverdueNext = !this.#isOverdueNext
   }
 
@@ -71,10 +125,25 @@ export class FairQueue {
     contender.finish += LIGHT_WORK
   }
 
+  /** Counts work towards the half of a turn: first its prediction, and later the error of that. */
+  count(contender: Contender, reason: Reason | null, work: number): void {
+    if (reason === null) return
+    this.#leadWork = bounded(this.#leadWork + (reason === 'debt' ? -work : work))
+    if (reason === 'debt') return
+    this.#growthLeadWork = bounded(this.#growthLeadWork + (reason === 'growth' ? work : -work))
+    contender.finishByAge = Math.max(contender.finishByAge, this.#nowByAge) + work
+  }
+
   /** Charges the work of a request that has its response. */
   charge(contender: Contender, work: number): void {
     contender.finish = Math.max(contender.finish, this.#now) + work
     // Work that has kept no connection waiting leaves no debt.
-    if (this.waiting.size === 0) this.#now = contender.finish
+    if (this.waiting.size > 0) return
+    this.#now = contender.finish
+    this.#leadWork = this.#growthLeadWork = 0
   }
+}
+
+function bounded(leadWork: number): number {
+  return Math.min(Math.max(leadWork, -MAX_LEAD_WORK), MAX_LEAD_WORK)
 }

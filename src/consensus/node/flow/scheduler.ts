@@ -1,35 +1,36 @@
 import type { LoopClock } from '../../base/clock.ts'
 import { AcceptDebt } from './accept-share.ts'
 import { Scarcity } from './backpressure.ts'
-import { type Contender, FairQueue, MAX_WAIT_MS } from './fair-queue.ts'
+import { type Contender, FairQueue, MAX_WAIT_MS, type Reason } from './fair-queue.ts'
 import { RestingTasks } from './rests.ts'
-import { MIN_TURN_WORK, WORK_PER_MS } from './work.ts'
-
-/** The time and the work that heavy connections get in one iteration of the event loop. */
-const SLICE_MS = 10
-const SLICE_WORK = SLICE_MS * WORK_PER_MS
+import { MIN_TURN_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from './work.ts'
 
 /** The turn of a connection without competitors. */
 const MAX_TURN_WORK = 8 << 20
 
+/** The work of one sync is being written, that of another waits for it, and that of a third is being prepared. */
+const SYNC_FACTOR = 3
+
 /** An HTTP or WebSocket request that has waited longer is refused, because a paused socket hides a close. */
-export const MAX_DEFERRED_MS = 2000
+const MAX_DEFERRED_MS = 2000
 export const OVERDUE = 'the request has waited too long for its turn'
 
-/** The work that the queue of writes can take without delay, and the round trip of a write across regions, or 0. */
 export interface PipelineRoom {
+  /** The work that the queue of writes can take without delay. */
   readonly work: number
+  /** The parts of a flight that the network takes across regions, and that the disks take. */
   readonly roundTripMs: number
+  readonly syncMs: number
 }
 
 /**
  * Decides when the heavy connections of all ports get their turns, and how large these are (flow.md). They wait in the
- * {@link FairQueue} with their input unparsed. They have only about a slice of work in flight together, so that the
- * later queues, which serve in order of arrival, stay short.
+ * {@link FairQueue} with their input unparsed. They have only a window of work in flight together, so that the later
+ * queues, which serve in order of arrival, stay short.
  */
 export class Scheduler {
   /** The member of the current epoch sets this. */
-  room: () => PipelineRoom = () => ({ work: Number.POSITIVE_INFINITY, roundTripMs: 0 })
+  room: () => PipelineRoom = () => ({ work: Number.POSITIVE_INFINITY, roundTripMs: 0, syncMs: 0 })
   readonly scarcity: Scarcity
   /** These tasks run at the start of a slice, because each stands for a whole queue of clients. */
   readonly first: RestingTasks
@@ -81,20 +82,30 @@ export class Scheduler {
   }
 
   /** Implements `Share.ask` for a heavy connection. */
-  ask(contender: Contender, onTurn: (work: number) => void): number {
+  ask(contender: Contender, bytes: number, onTurn: (work: number) => void): number {
     if (contender.onTurn === null) {
       this.#queue.enter(contender)
-      if (this.waiting === 0 && this.#spentWork < SLICE_WORK && this.#fits(contender, this.#isStalled))
-        return this.#grant(contender)
+      if (this.#spentWork < SLICE_WORK) {
+        if (this.waiting === 0 && this.#fits(contender, this.#isStalled)) return this.#grant(contender, null)
+        // Loaders keep the window full, so a single request would wait for their flight before its own.
+        if (this.#queue.isModest(contender) && this.#fits(contender, false, SLICE_WORK))
+          return this.#grant(contender, 'debt', MIN_TURN_WORK)
+      }
       this.#queue.add(contender, this.#clock.now())
       this.#schedule()
     }
+    contender.input.wait(bytes, this.#clock.now())
     contender.onTurn = onTurn
     return 0
   }
 
   cancel(contender: Contender): void {
-    this.#queue.remove(contender)
+    if (contender.onTurn !== null) this.#queue.remove(contender, this.#clock.now())
+  }
+
+  /** Whether the oldest input of a connection must be refused. */
+  isLate({ hasDeadline, input }: Contender, nowMs: number = this.#clock.now()): boolean {
+    return hasDeadline && input.oldestMs(nowMs) > MAX_DEFERRED_MS
   }
 
   /** Counts the predicted work of a request. `heavyWork` is the same, or 0 if the connection is light. */
@@ -102,26 +113,33 @@ export class Scheduler {
     contender.heavyWork += heavyWork
     this.#heavyWork += heavyWork
     this.#lightWork += work - heavyWork
+    if (heavyWork > 0) this.#queue.count(contender, contender.reason, heavyWork)
   }
 
-  /** Charges the work of a request that has its response, and of which `heavyWork` was counted as in flight. */
-  charge(contender: Contender, work: number, heavyWork: number): void {
+  /**
+   * Charges the work of a request that has its response, and of which `heavyWork` was counted as in flight.
+   *
+   * @param reason that of the turn in which it was submitted
+   */
+  charge(contender: Contender, work: number, heavyWork: number, reason: Reason | null): void {
     contender.heavyWork -= heavyWork
     this.#heavyWork -= heavyWork
+    this.#queue.count(contender, reason, work - heavyWork)
     this.#queue.charge(contender, work)
     this.#acceptDebt.incur()
     if (this.waiting > 0) this.#schedule()
   }
 
   /**
-   * Whether the work in flight leaves room for a turn. Across regions, the work of a round trip is on the network. A
-   * connection that keeps no other one waiting may also have its largest turn in flight.
+   * Whether the window has room for a turn. Beside a slice, it holds the work that waits for the network and the disks.
+   * A connection that keeps no other one waiting may also have its largest turn in flight.
    */
-  #fits(contender: Contender, isStalled: boolean): boolean {
-    const { work, roundTripMs } = this.room()
+  #fits(contender: Contender, isStalled: boolean, spareWork = 0): boolean {
+    const { work, roundTripMs, syncMs } = this.room()
     if (work <= 0) return this.#heavyWork < MIN_TURN_WORK
     const ownWork = this.waiting > 1 ? 0 : Math.min(contender.heavyWork, MAX_TURN_WORK)
-    return isStalled || this.#heavyWork - ownWork < SLICE_WORK + roundTripMs * WORK_PER_MS
+    const windowWork = SLICE_WORK + (roundTripMs + SYNC_FACTOR * syncMs) * WORK_PER_MS
+    return isStalled || this.#heavyWork - ownWork < windowWork + spareWork
   }
 
   /** Whether the work in flight does not keep the replica busy: it has had a slice to spare since the last turn. */
@@ -134,10 +152,13 @@ export class Scheduler {
   }
 
   /** Starts a turn of a connection that is not in the queue, and returns its work. */
-  #grant(contender: Contender, maxWork = MAX_TURN_WORK): number {
+  #grant(contender: Contender, reason: Reason | null, maxWork = MAX_TURN_WORK): number {
     const isAlone = this.waiting === 0 && this.#heavyWork === contender.heavyWork
-    const fairWork = Math.min(isAlone ? MAX_TURN_WORK : SLICE_WORK / (this.waiting + 1), this.room().work)
-    const work = Math.min(Math.max(fairWork, MIN_TURN_WORK), maxWork)
+    // The guess for a newcomer may be far too low.
+    const isWhole = (reason === 'age' || reason === 'growth') && !contender.isNewcomer && !this.scarcity.isScarce
+    const fairWork = isAlone ? MAX_TURN_WORK : SLICE_WORK / (isWhole ? 1 : this.waiting + 1)
+    const work = Math.min(Math.max(Math.min(fairWork, this.room().work), MIN_TURN_WORK), maxWork)
+    contender.reason = reason
     this.#spentWork += Math.min(contender.inputWork, Math.max(work, contender.extraWork))
     this.#queue.chargeTurn(contender)
     this.#acceptDebt.incur()
@@ -181,29 +202,39 @@ export class Scheduler {
   /** Refusals would otherwise take the turns of the requests that they replace, and a crowd would never leave. */
   #refuseLate(startMs: number): void {
     for (const contender of this.#queue.waiting) {
-      if (startMs <= contender.sinceMs + MAX_DEFERRED_MS || this.#clock.now() >= startMs + SLICE_MS) return
-      if (!contender.hasDeadline) continue
+      if (!this.isLate(contender, startMs)) continue
       const { onTurn } = contender
-      this.#queue.remove(contender)
+      this.#queue.remove(contender, startMs)
       onTurn?.(0)
+      if (this.#clock.now() >= startMs + SLICE_MS) return
     }
   }
 
   /** Runs the turns of a slice. Returns false if the next one must wait for work in flight. */
   #runTurns(startMs: number): boolean {
-    const queue = this.#queue
     const isStalled = this.#isStalled
     const isForced = startMs >= this.#turnMs + MAX_WAIT_MS
-    for (let next = queue.next(startMs); next !== undefined; next = queue.next(startMs)) {
-      const fits = this.#fits(next, isStalled)
-      // Only its reply may reveal that a client has left, so the overdue connections run one command each.
-      if (!fits) next = isForced ? queue.overdue(startMs) : undefined
-      if (next === undefined) return false
-      const onTurn = next.onTurn as (work: number) => void
-      queue.take(next)
-      onTurn(this.#grant(next, fits ? MAX_TURN_WORK : 1))
+    while (this.waiting > 0) {
+      const [next, reason] = this.#queue.next(startMs)
+      if (this.#fits(next, isStalled)) this.#runTurn(next, reason, MAX_TURN_WORK)
+      else {
+        // Only its reply may reveal that a client has left, so the overdue connections run one command each.
+        const overdue = isForced ? this.#queue.overdue(startMs) : undefined
+        if (overdue === undefined) return false
+        this.#runTurn(overdue, 'overdue', 1)
+      }
       if (this.#clock.now() >= startMs + SLICE_MS || this.#spentWork >= SLICE_WORK) break
     }
     return true
+  }
+
+  #runTurn(contender: Contender, reason: Reason, maxWork: number): void {
+    const [{ onTurn, inputWork }, queue] = [contender, this.#queue]
+    queue.take(contender, this.#clock.now())
+    const work = this.#grant(contender, reason, maxWork)
+    const { heavyWork } = contender
+    onTurn?.(work)
+    // The port has served the input by itself, or submits it later.
+    if (contender.heavyWork === heavyWork) queue.count(contender, reason, Math.min(inputWork, work))
   }
 }

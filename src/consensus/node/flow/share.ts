@@ -24,11 +24,10 @@ export class Share {
   readonly #scheduler: Scheduler
   readonly #contender = new Contender()
   #kind = ''
-  #isNewcomer = true
   #isHeavy = false
   #flightWork = 0
   #lastCommands = 1
-  /** The requests that the port has counted in this iteration of the event loop, and its number. */
+  /** The requests that have arrived in this iteration of the event loop, or during a wait; and the iteration. */
   #recentRequests = 0
   #iteration = 0
   /** The work that the state machine has metered since the last response, in ns, and the commands that caused it. */
@@ -46,7 +45,7 @@ export class Share {
 
   /** Whether recent newcomers predict the commands of the connection, because none of its own is known yet. */
   get isNewcomer(): boolean {
-    return this.#isNewcomer
+    return this.#contender.isNewcomer
   }
 
   /** Whether the connection was not light when it last asked for a turn. */
@@ -68,11 +67,23 @@ export class Share {
     this.#contender.hasDeadline = hasDeadline
   }
 
-  /** Counts requests that have arrived. It is for a port that may respond to them at once. */
-  countRequests(count: number): void {
+  /**
+   * Reports input that has arrived. Call {@link ask} afterwards, even during a wait.
+   *
+   * @param requests their number, if the port may respond to them at once
+   */
+  received(bytes: number, requests = 0): void {
+    this.#contender.input.received(bytes)
+    if (requests === 0) return
     const { iteration } = this.#scheduler
-    this.#recentRequests = count + (iteration === this.#iteration ? this.#recentRequests : 0)
+    this.#recentRequests = requests + (iteration === this.#iteration || this.isWaiting ? this.#recentRequests : 0)
     this.#iteration = iteration
+  }
+
+  /** Whether the oldest of the last `bytes` of the input has waited too long, so that the port must refuse it. */
+  isLate(bytes: number): boolean {
+    this.#contender.input.keep(bytes)
+    return this.#scheduler.isLate(this.#contender)
   }
 
   /**
@@ -85,13 +96,13 @@ export class Share {
     const contender = this.#contender
     if (contender.isUnused) {
       contender.extraWork = Math.floor(contender.extraWork / DECAY)
-      contender.isUnused = this.#isNewcomer = false
-    } else if (this.#isNewcomer) contender.extraWork = this.#scheduler.newcomerWork.get(this.#kind) ?? 0
+      contender.isUnused = contender.isNewcomer = false
+    } else if (contender.isNewcomer) contender.extraWork = this.#scheduler.newcomerWork.get(this.#kind) ?? 0
     const commands =
       count ?? Math.max(Math.min(this.#lastCommands, bytes / MIN_COMMAND_BYTES), bytes / MAX_COMMAND_BYTES, 1)
     contender.inputWork = bytes + commands * (COMMAND_WORK + contender.extraWork)
     this.#isHeavy = this.#flightWork + contender.inputWork > LIGHT_WORK || this.#recentRequests > LIGHT_REQUESTS
-    if (this.#isHeavy) return this.#scheduler.ask(contender, onTurn)
+    if (this.#isHeavy) return this.#scheduler.ask(contender, bytes, onTurn)
     if (contender.onTurn !== null) this.cancel()
     return MIN_TURN_WORK
   }
@@ -115,6 +126,7 @@ export class Share {
     const knownWork = bytes + commands * COMMAND_WORK
     const work = knownWork + commands * contender.extraWork
     const heavyWork = isHeavy ? work : 0
+    const reason = isHeavy ? contender.reason : null
     contender.isUnused = false
     this.#lastCommands = commands
     this.#flightWork += work
@@ -125,7 +137,7 @@ export class Share {
       // The size of a command predicts its own work, and not that of smaller commands after it.
       if (resultBytes > 0) this.#learn(Math.max(extraWork - bytes, 0) / (this.#meteredCommands || commands || 1))
       this.#meteredNs = this.#meteredCommands = 0
-      if (isHeavy || extraWork > LIGHT_WORK) scheduler.charge(contender, knownWork + extraWork, heavyWork)
+      if (isHeavy || extraWork > LIGHT_WORK) scheduler.charge(contender, knownWork + extraWork, heavyWork, reason)
     }
   }
 
@@ -134,9 +146,9 @@ export class Share {
     const contender = this.#contender
     const usual = Math.ceil(extraWork)
     const { newcomerWork } = this.#scheduler
-    if (this.#isNewcomer)
+    if (contender.isNewcomer)
       newcomerWork.set(this.#kind, Math.floor((3 * (newcomerWork.get(this.#kind) ?? 0) + usual) / 4))
-    contender.extraWork = this.#isNewcomer ? usual : Math.max(usual, Math.floor(contender.extraWork / DECAY))
-    this.#isNewcomer = false
+    contender.extraWork = contender.isNewcomer ? usual : Math.max(usual, Math.floor(contender.extraWork / DECAY))
+    contender.isNewcomer = false
   }
 }

@@ -10,3 +10,7 @@ export const LIGHT_WORK: number = 0.2 * WORK_PER_MS
 
 /** The work of the smallest turn. */
 export const MIN_TURN_WORK: number = WORK_PER_MS
+
+/** The time and the work that heavy connections get in one iteration of the event loop. */
+export const SLICE_MS = 10
+export const SLICE_WORK: number = SLICE_MS * WORK_PER_MS

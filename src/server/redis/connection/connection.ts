@@ -176,6 +176,7 @@ export class RedisConnection implements Wire {
       port.statistics.inputBytes += chunk.length
       if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
+      this.#account.share.received(chunk.length)
       this.#parser.push(chunk)
       this.#advance()
     })

@@ -1,8 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { Contender, FairQueue } from '../../../../src/consensus/node/flow/fair-queue.ts'
 import { MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
 import { Scheduler } from '../../../../src/consensus/node/flow/scheduler.ts'
 import { Share } from '../../../../src/consensus/node/flow/share.ts'
+import { MIN_TURN_WORK, SLICE_WORK } from '../../../../src/consensus/node/flow/work.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { withholdTurns } from '../../../support/turns.ts'
 
@@ -102,8 +104,90 @@ test('a connection with a large debt still gets a turn each second', async () =>
   const context = setUp()
   for (let count = 0; count < 10; count++) startHeavy(context, 1e6, 0)
   const turnsMs = startHeavy(context, 10, 1e12)
-  await context.time.run(5500)
-  assert.is(turnsMs.length, 6)
+  await context.time.run(7000)
+  // Its input is the oldest only until that of the others is a second old too.
+  assert.is(turnsMs.filter((ms) => ms > 2000).length, 5)
+})
+
+/** Makes a connection with one cheap command behind it ask for a turn. Returns when it got turns, and their work. */
+function askOnce({ time, budget }: ReturnType<typeof setUp>, bytes: number, isNewcomer = false) {
+  const { share } = budget.open()
+  if (!isNewcomer) share.submitted(10, 1)(10)
+  const turns: { ms: number; work: number }[] = []
+  const onTurn = (work: number) => {
+    turns.push({ ms: time.now, work })
+    const charge = share.submitted(work, 0)
+    time.after(1, () => charge(10))
+  }
+  share.received(bytes)
+  const work = share.ask(bytes, onTurn)
+  if (work > 0) onTurn(work)
+  return turns
+}
+
+for (const [what, isNewcomer, isLagging, maxWork] of [
+  ['takes a whole slice', false, false, SLICE_WORK],
+  ['of a newcomer is small', true, false, MIN_TURN_WORK],
+  ['is small while time is scarce', false, true, MIN_TURN_WORK],
+] as const) {
+  test(`a turn by age ${what}`, async () => {
+    const context = setUp()
+    await context.pass(200, { isLagging })
+    const release = withholdTurns(context.budget)
+    const all = Array.from({ length: 30 }, () => askOnce(context, LONG_BYTES, isNewcomer))
+    release()
+    await context.pass(900, { isLagging })
+    const [first, second] = all.flat().map(({ work }) => work)
+    assert.equal([first, second], [MIN_TURN_WORK, maxWork])
+  })
+}
+
+test('the halves are balanced by metered work, so expensive turns by age leave many turns by debt', () => {
+  const queue = new FairQueue()
+  const [old, cheap] = [new Contender(), new Contender()]
+  old.finish = 1e12
+  for (const [at, contender] of [old, cheap].entries()) {
+    contender.input.wait(1, 100 * at)
+    queue.add(contender, 100 * at)
+  }
+  let cheapTurns = 0
+  for (let turn = 0; turn < 1010; turn++) {
+    const [next, reason] = queue.next(200)
+    if (next === cheap) cheapTurns++
+    queue.count(next, reason, next === old ? 100 * MIN_TURN_WORK : MIN_TURN_WORK)
+  }
+  assert.is(cheapTurns, 1000)
+})
+
+test('the work that a response reveals counts towards the half of its turn', async () => {
+  const context = setUp()
+  const reasons = { age: 0, debt: 0 }
+  const { scheduler } = context
+  const release = withholdTurns(context.budget)
+  for (let count = 0; count < 20; count++) {
+    const contender = Object.assign(new Contender(), { inputWork: MIN_TURN_WORK })
+    const run = () => {
+      const reason = contender.reason === 'debt' ? 'debt' : 'age'
+      reasons[reason]++
+      scheduler.submitted(contender, MIN_TURN_WORK, MIN_TURN_WORK)
+      context.time.after(1, () => {
+        scheduler.charge(contender, (reason === 'age' ? 10 : 1) * MIN_TURN_WORK, MIN_TURN_WORK, reason)
+        if (scheduler.ask(contender, 1, run) > 0) run()
+      })
+    }
+    scheduler.ask(contender, 1, run)
+  }
+  release()
+  await context.time.run(500)
+  assert.ok(reasons.debt > 9 * reasons.age && reasons.debt < 11 * reasons.age, JSON.stringify(reasons))
+})
+
+test('a small request without debt passes a full window, but a crowd of them overdraws it by only a slice', () => {
+  const context = setUp()
+  context.scheduler.submitted(new Contender(), SLICE_WORK, SLICE_WORK)
+  const isServed = (bytes: number, isNewcomer = false) => askOnce(context, bytes, isNewcomer).length > 0
+  assert.equal([isServed(LONG_BYTES), isServed(20_000, true)], [false, false])
+  assert.is(Array.from({ length: 100 }, () => isServed(20_000)).filter(Boolean).length, SLICE_WORK / MIN_TURN_WORK)
 })
 
 test('a light connection never waits, and a newcomer that is taken for heavy waits for no crowd', async () => {
@@ -125,7 +209,7 @@ test('a light connection never waits, and a newcomer that is taken for heavy wai
 test('watches that have kept no connection waiting leave no debt', async () => {
   const context = setUp()
   const { share } = context.budget.open()
-  share.countRequests(20)
+  share.received(0, 20)
   for (let count = 0; count < 10_000; count++) {
     assert.ok(share.ask(100, () => assert.unreachable()) > 0)
     share.submitted(0, 0)(10)

@@ -75,7 +75,11 @@ export class Proposals implements TurnPart {
       return { bytes: Math.min(bytes, MAX_WAITING_BYTES / 2) - this.#waitingBytes, flightMs }
     }
     const { peers } = options.forwarding.steering
-    memoryBudget.scheduler.room = () => ({ work: this.#queue.pipelineRoom, roundTripMs: peers.floorMs })
+    memoryBudget.scheduler.room = () => ({
+      work: this.#queue.pipelineRoom,
+      roundTripMs: peers.floorMs,
+      syncMs: this.proposer.syncTime.ms,
+    })
     this.#allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants, options.workCredit)
     this.#resends = new Resends({
       ...options,

@@ -8,6 +8,7 @@ import type { GroupResponse } from '../../base/requests.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 import { Admission, type Gate } from '../../flow/admission.ts'
 import { less } from '../../flow/miscounts.ts'
+import { SyncTime } from '../../flow/sync-time.ts'
 import type { WriteRoom } from '../../flow/uploads.ts'
 import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batches/batch-queue.ts'
 import { LargeWrites } from './batches/large-writes.ts'
@@ -62,6 +63,7 @@ export class Proposer {
   readonly forwarder: Forwarder
   readonly held: HeldBatches
   readonly large: LargeWrites
+  readonly syncTime = new SyncTime()
   readonly #options: ProposerOptions
   readonly #listener: BatchListener
   readonly #admission: Admission
@@ -156,11 +158,12 @@ export class Proposer {
   }
 
   #propose(queued: QueuedBatch, nowMs: number): void {
-    const { core, forwarding } = this.#options
+    const { core, forwarding, clock } = this.#options
     const { batch, route } = queued
     // Across regions, a thrifty instance is slow if a chosen member fails. Only likely conflicts justify that risk.
     const mayBeThrifty = route !== 'free' || forwarding.steering.peers.floorMs === 0
     queued.proposedMs = nowMs
+    queued.idleMs = clock.idle?.() ?? nowMs
     if (forwarding.steering.peers.floorMs > 0) this.large.proposed(queued)
     this.#runningBytes += batchBytes(batch)
     this.#running.set(core.propose(batch, mayBeThrifty).slot, queued)
@@ -200,7 +203,15 @@ export class Proposer {
   /** Called when an own instance has executed, with the results of its groups in order. */
   executed(slot: number, results: Uint8Array, nowMs: number, reports = NO_REPORTS): void {
     const queued = this.#takeRunning(slot)
-    if (queued !== undefined && queued.route !== 'copies') this.#finish(queued, results, nowMs, reports)
+    if (queued === undefined || queued.route === 'copies') return
+    // A contended batch also waits for its dependencies.
+    if (queued.route === 'free') {
+      const { clock, forwarding } = this.#options
+      const { floorMs } = forwarding.steering.peers
+      const idleMs = (clock.idle?.() ?? nowMs) - queued.idleMs
+      this.syncTime.add(nowMs - (queued.proposedMs as number) - floorMs, idleMs - floorMs)
+    }
+    this.#finish(queued, results, nowMs, reports)
   }
 
   #finish(queued: QueuedBatch, results: Uint8Array, nowMs: number, reports: GroupReports): void {

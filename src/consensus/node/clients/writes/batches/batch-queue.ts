@@ -43,6 +43,8 @@ export interface QueuedBatch {
   sinceMs: number | null
   /** When the batch was last proposed, in ms; null if never. */
   proposedMs: number | null
+  /** The idle time of the event loop until then, in ms. */
+  idleMs: number
 }
 
 /** Returns a new batch of client commands, whose `order` is after that of all others. */
@@ -54,7 +56,18 @@ export function queuedBatch(
   sinceMs: number | null = null,
 ): QueuedBatch {
   const order = batches++
-  return { order, batch, entries, ofClients: true, route, hasOwnCopies: false, work, sinceMs, proposedMs: null }
+  return {
+    order,
+    batch,
+    entries,
+    ofClients: true,
+    route,
+    hasOwnCopies: false,
+    work,
+    sinceMs,
+    proposedMs: null,
+    idleMs: 0,
+  }
 }
 
 export interface BatchQueueOptions extends BatchBuilderOptions {
