@@ -6,13 +6,12 @@
  * alternate. The cases with half a core per replica need the right to create cgroups.
  */
 
-import { once } from 'node:events'
-import { connect } from 'node:net'
 import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
 import { Cgroup } from '../../test/flood/cgroups.ts'
 import { RedisClient } from '../../test/flood/small-clients.ts'
 import { LiveCluster } from '../../test/live/cluster.ts'
 import { TcpProxy } from '../../test/support/tcp-proxy.ts'
+import { Loader, pipelineOf } from '../harness/loader.ts'
 import { sized } from '../harness/part.ts'
 import { PROGRAM, THIS_BUILD } from '../harness/replicas.ts'
 
@@ -44,25 +43,14 @@ let lastTurn = Promise.resolve()
 
 /** Resolves with the number of errors. */
 async function runLoader(port: number, id: number, pipelines: number, [, depth, valueBytes]: Load): Promise<number> {
-  const socket = connect(port, '127.0.0.1').setNoDelay().setEncoding('latin1')
-  const value = `$${valueBytes}\r\n${'x'.repeat(valueBytes)}\r\n`
-  const set = (key: string) => `*3\r\n$3\r\nSET\r\n$${key.length}\r\n${key}\r\n${value}`
-  let [replies, stored] = [0, 0]
-  socket.on('end', () => socket.destroy(new Error('the replica has closed the connection')))
-  socket.on('data', (text: string) => {
-    replies += text.split('\n').length - 1
-    if (text.startsWith('-')) console.error(text.slice(1, text.indexOf('\r')))
-    stored += text.split('+').length - 1
-  })
-  await once(socket, 'connect')
+  const loader = await Loader.open(port)
   for (let sent = 0; sent < pipelines * depth; sent += depth) {
     lastTurn = lastTurn.then(() => turn())
     await lastTurn
-    socket.write(Array.from({ length: depth }, (_, at) => set(`${id}/${sent + at}`)).join(''), 'latin1')
-    while (replies < sent + depth) await once(socket, 'data')
+    await loader.send(pipelineOf(id, sent, depth, valueBytes), depth)
   }
-  socket.destroy()
-  return replies - stored
+  loader.close()
+  return loader.replies - loader.stored
 }
 
 /** Returns whether every write was stored. */

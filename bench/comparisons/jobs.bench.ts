@@ -1,23 +1,12 @@
 /** Measures what a BullMQ job costs on three replicas, and on Redis with two replicas: `npm run bench -- jobs`. */
-import { type EventEmitter, on } from 'node:events'
-import { createRequire } from 'node:module'
-import { join } from 'node:path'
+import { on } from 'node:events'
 import { cpuMicros } from '../../src/cli/bench/run.ts'
 import { hasPackages } from '../../test/support/npm.ts'
 import { type Run, runPart } from '../harness/part.ts'
-import { MedianRows, ROOT, type Row, type Tables } from '../harness/result.ts'
+import { MedianRows, type Row, type Tables } from '../harness/result.ts'
+import { load } from './drivers/packages.ts'
 import { APPLICATIONS, REDIS_SERVER, REDIS_SYSTEMS, type RedisServers } from './drivers/redis.ts'
 import { installedOf, withServers } from './drivers/server.ts'
-
-/** The part of BullMQ that is used here. It is not a dependency of the project, so its own types may be absent. */
-interface BullMq {
-  Queue: new (name: string, options: object) => Closable & { add(name: string, data: object): Promise<unknown> }
-  Worker: new (name: string, run: () => Promise<unknown>, options: object) => Closable & EventEmitter
-}
-
-interface Closable {
-  close(): Promise<void>
-}
 
 const CONCURRENCY = 50
 const JOB_BYTES = 200
@@ -55,7 +44,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
 
 /** Fills a new queue, and then empties it. The CPU time covers both phases, on all servers. */
 async function runQueue({ ports, pids }: RedisServers, name: string, jobs: number): Promise<Row> {
-  const { Queue, Worker } = createRequire(join(ROOT, APPLICATIONS, 'package.json'))('bullmq') as BullMq
+  const { Queue, Worker } = load('bullmq')
   const connection = { host: '127.0.0.1', port: ports[0] }
   const cpuBefore = cpuMicros(pids)
   const startedAt = performance.now()

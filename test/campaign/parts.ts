@@ -88,6 +88,11 @@ export const PARTS: readonly Part[] = [
     ],
   },
   {
+    name: 'builds',
+    summary: 'ordinary applications against the last release, on a normal and a slow disk; it needs an idle machine',
+    steps: [{ program: 'bench/run.ts', args: ['builds'] }],
+  },
+  {
     name: 'power',
     summary: 'power cuts and failed writes under a real kernel, on ext4, XFS and btrfs',
     steps: [{ program: 'test/power/main.ts', args: [] }],
