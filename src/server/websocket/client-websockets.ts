@@ -16,6 +16,7 @@ import { readToken, union } from '../../consensus/codec/token.ts'
 import { COMMAND_WORK } from '../../consensus/execution/batch-execution.ts'
 import { GROUP_COUNT_AT, MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
 import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
+import { isWatch } from '../../consensus/execution/watch.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import type { GroupResponse, Requests } from '../../consensus/node/base/requests.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
@@ -67,6 +68,9 @@ const NEWCOMER_BYTES = 4 << 10
 
 /** A connection that waits for a turn reads this much ahead, because a paused socket hides the age of its input. */
 const READ_AHEAD_BYTES = 2 << 20
+
+/** After this many refusals of late requests, the scheduler checks the time of its slice. */
+const REFUSALS_AT_ONCE = 128
 
 const OVER_LIMIT = new EpaxosError(ErrorCode.busy, 'too many requests or unread responses in flight for this client')
 
@@ -268,25 +272,31 @@ export class ClientWebSockets {
     if (connection.stage === 'admitted') {
       connection.account.share.received(bytes.length, countMessages(bytes))
       connection.backlog.add(bytes)
-      return this.#runTurns(connection, 0)
+      return this.#runTurns(connection, 0, 0)
     }
     this.#handle(connection, bytes, false)
     this.flush()
   }
 
-  /** Handles requests until `work` is spent, and then for as long as further turns are granted at once. */
-  #runTurns(connection: ClientConnection, work: number): void {
+  /**
+   * Handles requests until `work` is spent, and then for as long as further turns are granted at once.
+   *
+   * @param refusals how many late requests may be refused without a turn
+   */
+  #runTurns(connection: ClientConnection, work: number, refusals: number): void {
     const { backlog, account } = connection
     const { budget } = this.#replica
-    for (let leftWork = work; backlog.bytes > 0; ) {
+    for (let [leftWork, leftRefusals] = [work, refusals]; backlog.bytes > 0; ) {
       // A refusal is cheap only for a small message.
       account.share.setDeadline(backlog.firstBytes <= budget.smallBytes)
       const isLate = account.share.isLate(backlog.bytes)
-      if (!isLate && leftWork <= 0) leftWork = this.#ask(connection)
-      if (!isLate && leftWork === 0) break
+      if (leftWork <= 0 && !(isLate && leftRefusals-- > 0)) {
+        leftWork = this.#ask(connection)
+        if (leftWork === 0) break
+      }
       const request = backlog.take()
       const commands = this.#handle(connection, request, isLate)
-      if (!isLate) leftWork -= request.length + commands * (COMMAND_WORK + account.share.extraWork)
+      leftWork -= request.length + Math.max(commands * (COMMAND_WORK + account.share.extraWork), COMMAND_WORK)
     }
     backlog.retain()
     const wasFull = connection.isFull
@@ -303,15 +313,16 @@ export class ClientWebSockets {
     const { backlog, account, requestedBytes } = connection
     // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
     if (account.share.isNewcomer && requestedBytes + backlog.bytes <= NEWCOMER_BYTES) return Number.POSITIVE_INFINITY
-    return account.share.ask(backlog.bytes, (work) => this.#runTurns(connection, work))
+    return account.share.ask(backlog.bytes, (work) => this.#runTurns(connection, work, REFUSALS_AT_ONCE))
   }
 
-  /** Returns the number of commands in the request that the bytes contain, but at least 1. */
+  /** Returns the number of commands that the bytes contain; 0 for a watch, and for a request that is overdue. */
   #handle(connection: ClientConnection, bytes: Uint8Array, isOverdue: boolean): number {
-    let commands = 1
+    let commands = 0
     try {
       decodeFromClient(bytes, (message) => {
-        if (message.type === ClientMessageType.request) commands = readU32(message.group, GROUP_COUNT_AT) || 1
+        if (message.type === ClientMessageType.request && !isOverdue && !isWatch(message.group))
+          commands = readU32(message.group, GROUP_COUNT_AT)
         this.#onClientMessage(connection, message, isOverdue)
       })
     } catch (error) {

@@ -22,6 +22,8 @@ import { withholdTurns } from '../../support/turns.ts'
 
 const test = suite('the time and the memory that client WebSockets take')
 
+const REFUSAL_MS = 0.01
+
 const NO_WINDOW = () => ({ work: Number.POSITIVE_INFINITY, roundTripMs: Number.POSITIVE_INFINITY, syncMs: 0 })
 
 /** A port on a virtual clock, whose requests get no response. */
@@ -31,6 +33,7 @@ class Port {
   readonly pending: { readonly frame: WeakRef<ArrayBufferLike>; readonly respond: Respond }[] = []
   /** The error codes of the responses. */
   readonly codes: string[] = []
+  nowMs = 0
   readonly paused = new Set<string>()
   readonly due: (() => void)[] = []
   readonly webSockets: ClientWebSockets
@@ -43,7 +46,7 @@ class Port {
     const accounts = { isOpen: true, anonymous: { submit }, onInvalidated: () => () => {} } as unknown as Authenticator
     const runtime = {
       ...systemRuntime,
-      now: () => 0,
+      now: () => this.nowMs + this.codes.length * REFUSAL_MS,
       soon: (action: () => void) => void this.due.push(action),
     }
     Object.assign(replica.budget, { scheduler: new Scheduler(runtime) })
@@ -132,6 +135,18 @@ test('a turn ends between two requests of a message, and covers many small messa
     const count = (keys: string, name: string) => keys.split(name).length - 1
     const keys = port.iteration()
     assert.ok([count(keys, 'a'), count(keys, 'b')].every((requests) => requests > 300 && requests < 1000))
+  }))
+
+test('late requests are refused only in slices, however many were read ahead', () =>
+  withPort((port, { budget }) => {
+    withholdTurns(budget)
+    const send = port.connect('a')
+    send(100, 1, 100)
+    port.nowMs = 2100
+    send(1, 1)
+    assert.is(port.codes.length, 0)
+    port.iteration()
+    assert.ok(port.codes.length >= 1000 && port.codes.length < 1500, `${port.codes.length} refusals`)
   }))
 
 // The window usually keeps a connection below this limit. It does not count watches, or work that is stalled.

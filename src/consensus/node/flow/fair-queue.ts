@@ -27,10 +27,12 @@ export class Contender {
   /** The predicted work of its input, and of one command beyond `COMMAND_WORK` and its size. */
   inputWork = 0
   extraWork = 0
-  /** The reason for its last turn; null if it did not have to wait. */
+  /** The reason for its last turn; null if it had no competitors. */
   reason: Reason | null = null
   /** Whether that turn has submitted no request, because the port served it by itself. */
   isUnused = false
+  /** What that turn has counted towards its half before it has submitted a request. */
+  advanceWork = 0
   /** The predicted work that it has submitted while it was heavy, and that has no response yet. */
   heavyWork = 0
   /** The virtual times at which its charged work ends: all of it, and that of its turns by age. */
@@ -120,12 +122,22 @@ export class FairQueue {
     this.#isOverdueNext = !this.#isOverdueNext
   }
 
-  /** Commands that the port serves by itself get no response from the replica, so a turn has a price too. */
-  chargeTurn(contender: Contender): void {
+  /** Commands that the port serves by itself never reach the replica, so a turn is charged in advance. */
+  chargeTurn(contender: Contender, reason: Reason | null, work: number): void {
     contender.finish += LIGHT_WORK
+    contender.reason = reason
+    contender.isUnused = true
+    contender.advanceWork = work
+    this.count(contender, reason, work)
   }
 
-  /** Counts work towards the half of a turn: first its prediction, and later the error of that. */
+  /** Replaces the advance of a turn with the predicted work of its requests. */
+  submitted(contender: Contender, work: number): void {
+    this.count(contender, contender.reason, work - contender.advanceWork)
+    contender.advanceWork = 0
+  }
+
+  /** Counts work towards the half of a turn. It is negative if it corrects a prediction that was too high. */
   count(contender: Contender, reason: Reason | null, work: number): void {
     if (reason === null) return
     this.#leadWork = bounded(this.#leadWork + (reason === 'debt' ? -work : work))

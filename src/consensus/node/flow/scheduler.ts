@@ -89,7 +89,7 @@ export class Scheduler {
         if (this.waiting === 0 && this.#fits(contender, this.#isStalled)) return this.#grant(contender, null)
         // Loaders keep the window full, so a single request would wait for their flight before its own.
         if (this.#queue.isModest(contender) && this.#fits(contender, false, SLICE_WORK))
-          return this.#grant(contender, 'debt', MIN_TURN_WORK)
+          return this.#spend(contender, 'debt', MIN_TURN_WORK)
       }
       this.#queue.add(contender, this.#clock.now())
       this.#schedule()
@@ -113,7 +113,7 @@ export class Scheduler {
     contender.heavyWork += heavyWork
     this.#heavyWork += heavyWork
     this.#lightWork += work - heavyWork
-    if (heavyWork > 0) this.#queue.count(contender, contender.reason, heavyWork)
+    if (heavyWork > 0) this.#queue.submitted(contender, heavyWork)
   }
 
   /**
@@ -158,14 +158,18 @@ export class Scheduler {
     const isWhole = (reason === 'age' || reason === 'growth') && !contender.isNewcomer && !this.scarcity.isScarce
     const fairWork = isAlone ? MAX_TURN_WORK : SLICE_WORK / (isWhole ? 1 : this.waiting + 1)
     const work = Math.min(Math.max(Math.min(fairWork, this.room().work), MIN_TURN_WORK), maxWork)
-    contender.reason = reason
-    this.#spentWork += Math.min(contender.inputWork, Math.max(work, contender.extraWork))
-    this.#queue.chargeTurn(contender)
-    this.#acceptDebt.incur()
-    contender.isUnused = true
     this.#lightWork = 0
     this.#turnMs = this.#clock.now()
     this.#turnIdleMs = this.#idleMs
+    return this.#spend(contender, reason, work)
+  }
+
+  /** Counts a turn against the slice, and returns its work. That of a modest request does not end a stall. */
+  #spend(contender: Contender, reason: Reason | null, work: number): number {
+    const spentWork = Math.min(contender.inputWork, Math.max(work, contender.extraWork))
+    this.#spentWork += spentWork
+    this.#queue.chargeTurn(contender, reason, spentWork)
+    this.#acceptDebt.incur()
     if (this.#spentWork >= SLICE_WORK) this.#schedule()
     return work
   }
@@ -229,12 +233,8 @@ export class Scheduler {
   }
 
   #runTurn(contender: Contender, reason: Reason, maxWork: number): void {
-    const [{ onTurn, inputWork }, queue] = [contender, this.#queue]
-    queue.take(contender, this.#clock.now())
-    const work = this.#grant(contender, reason, maxWork)
-    const { heavyWork } = contender
-    onTurn?.(work)
-    // The port has served the input by itself, or submits it later.
-    if (contender.heavyWork === heavyWork) queue.count(contender, reason, Math.min(inputWork, work))
+    const { onTurn } = contender
+    this.#queue.take(contender, this.#clock.now())
+    onTurn?.(this.#grant(contender, reason, maxWork))
   }
 }

@@ -293,6 +293,19 @@ test('work in flight that leaves the replica idle does not keep the other connec
   assert.ok(turnsMs.length >= 9, `${turnsMs}`)
 })
 
+test('modest requests do not hide that the work in flight is stalled', async () => {
+  const context = setUp()
+  context.scheduler.submitted(new Contender(), 1.2 * SLICE_WORK, 1.2 * SLICE_WORK)
+  const turnsMs = startHeavy(context, 10, 0)
+  for (let count = 0; count < 40; count++) {
+    const { share } = context.budget.open()
+    share.submitted(10, 1)(10)
+    await context.pass(10, { isLagging: false, idleShare: 0.5 })
+    assert.ok(share.ask(30_000, () => {}) > 0)
+  }
+  assert.ok(turnsMs.length >= 15, `${turnsMs}`)
+})
+
 for (const [name, taskMs, connections, expected] of [
   ['after a long task, waiting connections are accepted for twice its time', 100, 1000, [1, 204, 407]],
   ['tasks give way to connections for at most a second', 900, 9000, [1, 101, 201]],

@@ -203,15 +203,14 @@ export class Proposer {
   /** Called when an own instance has executed, with the results of its groups in order. */
   executed(slot: number, results: Uint8Array, nowMs: number, reports = NO_REPORTS): void {
     const queued = this.#takeRunning(slot)
-    if (queued === undefined || queued.route === 'copies') return
     // A contended batch also waits for its dependencies.
-    if (queued.route === 'free') {
+    if (queued?.route === 'free') {
       const { clock, forwarding } = this.#options
       const { floorMs } = forwarding.steering.peers
       const idleMs = (clock.idle?.() ?? nowMs) - queued.idleMs
       this.syncTime.add(nowMs - (queued.proposedMs as number) - floorMs, idleMs - floorMs)
     }
-    this.#finish(queued, results, nowMs, reports)
+    if (queued !== undefined && queued.route !== 'copies') this.#finish(queued, results, nowMs, reports)
   }
 
   #finish(queued: QueuedBatch, results: Uint8Array, nowMs: number, reports: GroupReports): void {
