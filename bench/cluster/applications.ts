@@ -8,8 +8,9 @@ import { Loader, pipelineOf } from '../harness/loader.ts'
 import type { Replicas } from '../harness/replicas.ts'
 import { median } from '../harness/result.ts'
 
-/** A worker fills one of its slots per round trip, so a closed loop runs for this long before it is measured. */
-const RAMP_MS = 700
+/** A worker fills one of its slots per round trip, so a closed loop runs for this long before the loaders start. */
+const RAMP_MS = 1000
+const SETTLE_MS = 300
 
 /** An open loop has fallen behind if a call has no reply this long after the last one began. */
 const GRACE_MS = 1000
@@ -150,8 +151,9 @@ export interface Throughput {
 /** Measures a closed loop beside this many loaders of depth 500. */
 export async function runClosed(cluster: Replicas, loop: ClosedLoop, beside: number, ms: number): Promise<Throughput> {
   const running = await loop(cluster)
-  const neighbours = await loaders(beside, 500)(cluster)
   await pause(RAMP_MS)
+  const neighbours = await loaders(beside, 500)(cluster)
+  if (beside > 0) await pause(SETTLE_MS)
   const [before, startMs] = [running.count(), performance.now()]
   await pause(ms)
   const perSecond = (1000 * (running.count().done - before.done)) / (performance.now() - startMs)

@@ -24,6 +24,9 @@ const CLOSED_MS = sized(1200, 100)
 const OPEN_MS = sized(4000, 100)
 const MIN_RATIO = 0.8
 
+/** Single runs vary by 15 % and more, so a case that is below the limit is judged by this many. */
+const CONFIRMING_RUNS = sized(7, 1)
+
 /** A smoke run is too short for a verdict, and needs no other build. */
 const IS_JUDGED = sized(true, false)
 
@@ -79,15 +82,21 @@ function report(title: string, figures: string, problem: string | false): void {
   if (problem && IS_JUDGED) process.exitCode = 1
 }
 
-/** The builds take turns, so that a drift in the speed of the machine affects both. */
+/** The builds run in pairs, and take turns to go first, so that a drift in the speed of the machine affects both. */
 async function compareClosed(title: string, clusters: Replicas[], loop: ClosedLoop, beside: number): Promise<void> {
-  const runs: [Throughput[], Throughput[]] = [[], []]
-  for (let run = 0; run < RUNS; run++)
-    for (const [at, cluster] of clusters.entries()) runs[at]?.push(await runClosed(cluster, loop, beside, CLOSED_MS))
-  const [own, other] = runs.map((all) => medianOf(all, ({ perSecond }) => perSecond)) as [number, number]
-  const failed = runs.map((all) => all.reduce((sum, { failed }) => sum + failed, 0))
-  const figures = `${Math.round(own)}/s, ${(own / other).toFixed(2)} times the other; ${failed.join(' and ')} errors`
-  report(title, figures, !(own >= MIN_RATIO * other && own > 0) && `below ${MIN_RATIO} times the throughput`)
+  const pairs: [own: Throughput, other: Throughput][] = []
+  const ratio = () => medianOf(pairs, ([own, other]) => own.perSecond / Math.max(other.perSecond, 1))
+  for (let runs = RUNS; pairs.length < runs; ) {
+    const pair: Throughput[] = []
+    for (const at of pairs.length % 2 === 0 ? [0, 1] : [1, 0])
+      pair[at] = await runClosed(clusters[at] as Replicas, loop, beside, CLOSED_MS)
+    pairs.push(pair as [Throughput, Throughput])
+    if (pairs.length === RUNS && ratio() < MIN_RATIO) runs = CONFIRMING_RUNS
+  }
+  const rate = Math.round(medianOf(pairs, ([own]) => own.perSecond))
+  const failed = ([0, 1] as const).map((at) => pairs.reduce((sum, pair) => sum + pair[at].failed, 0))
+  const figures = `${rate}/s, ${ratio().toFixed(2)} times the other; ${pairs.length} runs, ${failed.join('/')} errors`
+  report(title, figures, ratio() < MIN_RATIO && `below ${MIN_RATIO} times the throughput`)
 }
 
 async function checkOpen(title: string, cluster: Replicas, loop: OpenLoop, beside: number): Promise<void> {
