@@ -13,19 +13,16 @@ interface Mark {
  * for memory or for its own client. The marks grow with the logarithm of the age, and go when their input is parsed.
  */
 export class InputAge {
-  #receivedBytes = 0
+  /** The size of all input so far. The owner adds to it. */
+  receivedBytes = 0
   readonly #marks: Mark[] = []
   /** When the last wait ended, in ms; null during a wait. */
   #stoppedMs: number | null = 0
 
-  received(bytes: number): void {
-    this.#receivedBytes += bytes
-  }
-
   /** Notes that all input is parsed, except for the last `bytes`. */
   keep(bytes: number): void {
     const marks = this.#marks
-    while (marks.length > 0 && (marks[0] as Mark).endBytes <= this.#receivedBytes - bytes) marks.shift()
+    while (marks.length > 0 && (marks[0] as Mark).endBytes <= this.receivedBytes - bytes) marks.shift()
   }
 
   /** Begins or continues a wait with the last `bytes` of the input. Call it whenever more has arrived. */
@@ -33,7 +30,7 @@ export class InputAge {
     this.keep(bytes)
     if (this.#stoppedMs !== null) for (const mark of this.#marks) mark.atMs += nowMs - this.#stoppedMs
     this.#stoppedMs = null
-    const [last, endBytes] = [this.#marks.at(-1), this.#receivedBytes]
+    const [last, endBytes] = [this.#marks.at(-1), this.receivedBytes]
     if (last?.endBytes === endBytes) return
     const stepMs = Math.max(MIN_STEP_MS, STEP_FRACTION * this.oldestMs(nowMs))
     if (last !== undefined && nowMs - last.atMs < stepMs) last.endBytes = endBytes

@@ -73,7 +73,7 @@ export class Share {
    * @param requests their number, if the port may respond to them at once
    */
   received(bytes: number, requests = 0): void {
-    this.#contender.input.received(bytes)
+    this.#contender.input.receivedBytes += bytes
     if (requests === 0) return
     const { iteration } = this.#scheduler
     this.#recentRequests = requests + (iteration === this.#iteration || this.isWaiting ? this.#recentRequests : 0)
@@ -134,21 +134,22 @@ export class Share {
     return (resultBytes) => {
       this.#flightWork -= work
       const extraWork = Math.ceil(this.#meteredNs / UNIT_NS) + resultBytes
-      // The size of a command predicts its own work, and not that of smaller commands after it.
-      if (resultBytes > 0) this.#learn(Math.max(extraWork - bytes, 0) / (this.#meteredCommands || commands || 1))
+      if (resultBytes > 0) {
+        // The size of a command predicts its own work, and not that of smaller commands after it.
+        const usual = Math.ceil(Math.max(extraWork - bytes, 0) / (this.#meteredCommands || commands || 1))
+        if (contender.isNewcomer) this.#learnFirst(usual)
+        else contender.extraWork = Math.max(usual, Math.floor(contender.extraWork / DECAY))
+      }
       this.#meteredNs = this.#meteredCommands = 0
       if (isHeavy || extraWork > LIGHT_WORK) scheduler.charge(contender, knownWork + extraWork, heavyWork, reason)
     }
   }
 
-  /** Updates the predictions after commands with this much extra work each. */
-  #learn(extraWork: number): void {
-    const contender = this.#contender
-    const usual = Math.ceil(extraWork)
+  /** Predicts this connection, and the next newcomers of its kind, from the extra work of its first commands. */
+  #learnFirst(extraWork: number): void {
     const { newcomerWork } = this.#scheduler
-    if (contender.isNewcomer)
-      newcomerWork.set(this.#kind, Math.floor((3 * (newcomerWork.get(this.#kind) ?? 0) + usual) / 4))
-    contender.extraWork = contender.isNewcomer ? usual : Math.max(usual, Math.floor(contender.extraWork / DECAY))
-    contender.isNewcomer = false
+    newcomerWork.set(this.#kind, Math.floor((3 * (newcomerWork.get(this.#kind) ?? 0) + extraWork) / 4))
+    this.#contender.extraWork = extraWork
+    this.#contender.isNewcomer = false
   }
 }

@@ -6,11 +6,11 @@ const test = suite('the age of input')
 
 test('input ages only while its connection waits for a turn', () => {
   const age = new InputAge()
-  age.received(100)
+  age.receivedBytes += 100
   age.wait(100, 1000)
   age.stop(1200)
   assert.is(age.oldestMs(5000), 200)
-  age.received(100)
+  age.receivedBytes += 100
   age.wait(150, 9000)
   assert.equal([age.oldestMs(9050), age.spanMs], [250, 200])
   age.keep(100)
@@ -22,7 +22,7 @@ test('input ages only while its connection waits for a turn', () => {
 test('a trickle of input keeps few arrival times, and none makes input younger', () => {
   const [age, total] = [new InputAge(), 60_000]
   for (let ms = 0; ms < total; ms++) {
-    age.received(1)
+    age.receivedBytes += 1
     age.wait(ms + 1, ms)
   }
   const ages = new Set<number>()
