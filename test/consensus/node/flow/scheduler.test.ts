@@ -216,11 +216,14 @@ test('watches that have kept no connection waiting leave no debt', async () => {
     await context.time.run(context.time.now + 1)
   }
   for (let count = 0; count < 10; count++) startHeavy(context, 1e6, 0)
+  // Their input is then older, so only a lack of debt can help.
+  await context.time.run(context.time.now + 200)
   const askedMs = context.time.now
   let waitedMs = Number.POSITIVE_INFINITY
-  share.ask(100, () => {
+  const onTurn = () => {
     waitedMs = context.time.now - askedMs
-  })
+  }
+  if (share.ask(100, onTurn) > 0) onTurn()
   await context.time.run(askedMs + 2000)
   assert.ok(waitedMs < 10, `${waitedMs} ms`)
 })
