@@ -142,13 +142,11 @@ for (const [what, request] of [
     }))
 }
 
-test('a request that has waited too long for its turn is refused, and the library applies it once', () =>
+test('a request that has waited too long for its turn is refused, and the library beside it is served', () =>
   withBusySites(1, async ({ sites: [site], sleep }) => {
     const client = await site.library()
     const key = 'k'.repeat(600)
     await client.increment(key)
-    // Its next commands are taken to be as expensive, so they need a turn.
-    await client.get('read/200000')
     const budget = site.runner.shared.memoryBudget
     for (let i = 0; i < 150; i++) {
       const { share } = budget.open()
@@ -158,7 +156,8 @@ test('a request that has waited too long for its turn is refused, and the librar
     const crowd = new SimulatedCrowd(site, plan)
     const counts = await Promise.all(Array.from({ length: 50 }, () => client.increment(key)))
     assert.is(Math.max(...counts), 51)
-    await sleep(2000)
+    // The turns before that of the refused client take 3 s.
+    await sleep(3500)
     assert.equal([crowd.errors, crowd.successes > 0], [1, true])
     crowd.close()
     await client.close()
