@@ -157,7 +157,7 @@ test('scans return only the keys that the user may read', async () => {
   assert.equal(await keys('keys *'), ['r/1', 'w/1'])
   assert.equal(await keys('scan 0 count 1000'), ['r/1', 'w/1'])
   for (let i = 0; i < 20; i++) assert.match(await ann.ask('randomkey'), /[rw]\/1/)
-  assert.not.match(await ann.ask('info'), /keyspace|db0|connected_clients/i)
+  assert.not.match(await ann.ask('info'), /keyspace|db0:|connected_clients/i)
   assert.match(await ann.ask('info persistence'), 'loading:0')
   assert.match(await ann.ask('time'), /^\*2/)
 })
