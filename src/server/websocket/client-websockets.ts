@@ -270,9 +270,13 @@ export class ClientWebSockets {
     if (!binary) return this.#drop(connection, 'invalid WebSocket message: must be binary, got text')
     if (bytes.length > this.#replica.budget.smallBytes) connection.account.uploaded()
     if (connection.stage === 'admitted') {
-      connection.account.share.received(bytes.length, countMessages(bytes))
-      connection.backlog.add(bytes)
-      return this.#runTurns(connection, 0, 0)
+      const requests = countMessages(bytes)
+      connection.account.share.received(bytes.length, requests)
+      // The usual message is a single request that may run at once, and it bypasses the backlog.
+      if (requests !== 1 || connection.backlog.bytes > 0 || this.#ask(connection, bytes.length) === 0) {
+        connection.backlog.add(bytes)
+        return this.#runTurns(connection, 0, 0)
+      }
     }
     this.#handle(connection, bytes, false)
     this.flush()
@@ -291,11 +295,12 @@ export class ClientWebSockets {
       account.share.setDeadline(backlog.firstBytes <= budget.smallBytes)
       const isLate = account.share.isLate(backlog.bytes)
       if (leftWork <= 0 && !(isLate && leftRefusals-- > 0)) {
-        leftWork = this.#ask(connection)
+        leftWork = this.#ask(connection, backlog.bytes)
         if (leftWork === 0) break
       }
       const request = backlog.take()
-      const commands = this.#handle(connection, request, isLate)
+      const group = this.#handle(connection, request, isLate)
+      const commands = group === null || isLate || isWatch(group) ? 0 : readU32(group, GROUP_COUNT_AT)
       leftWork -= request.length + Math.max(commands * (COMMAND_WORK + account.share.extraWork), COMMAND_WORK)
     }
     backlog.retain()
@@ -308,28 +313,27 @@ export class ClientWebSockets {
     this.flush()
   }
 
-  /** Returns the work that the connection may submit now, or 0 if it must wait for its turn. */
-  #ask(connection: ClientConnection): number {
-    const { backlog, account, requestedBytes } = connection
+  /** Returns the work that may be submitted now of `bytes` of input, or 0 if the connection must wait for its turn. */
+  #ask(connection: ClientConnection, bytes: number): number {
+    const { account, requestedBytes } = connection
     // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
-    if (account.share.isNewcomer && requestedBytes + backlog.bytes <= NEWCOMER_BYTES) return Number.POSITIVE_INFINITY
-    return account.share.ask(backlog.bytes, (work) => this.#runTurns(connection, work, REFUSALS_AT_ONCE))
+    if (requestedBytes + bytes <= NEWCOMER_BYTES && account.share.isNewcomer) return Number.POSITIVE_INFINITY
+    return account.share.ask(bytes, (work) => this.#runTurns(connection, work, REFUSALS_AT_ONCE))
   }
 
-  /** Returns the number of commands that the bytes contain; 0 for a watch, and for a request that is overdue. */
-  #handle(connection: ClientConnection, bytes: Uint8Array, isOverdue: boolean): number {
-    let commands = 0
+  /** Returns the group of the request that the bytes contain, if any. */
+  #handle(connection: ClientConnection, bytes: Uint8Array, isOverdue: boolean): Uint8Array | null {
+    let group: Uint8Array | null = null
     try {
       decodeFromClient(bytes, (message) => {
-        if (message.type === ClientMessageType.request && !isOverdue && !isWatch(message.group))
-          commands = readU32(message.group, GROUP_COUNT_AT)
+        if (message.type === ClientMessageType.request) group = message.group
         this.#onClientMessage(connection, message, isOverdue)
       })
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       this.#drop(connection, error.message)
     }
-    return commands
+    return group
   }
 
   #onClientMessage(connection: ClientConnection, message: FromClient, isOverdue: boolean): void {

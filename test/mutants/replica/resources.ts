@@ -30,7 +30,7 @@ export const RESOURCE_USE: readonly Mutant[] = [
   },
   {
     name: 'resources: a burst of requests needs no turn',
-    patches: [{ file: 'server/websocket/client-websockets.ts', from: 'countMessages(bytes))', to: '0)' }],
+    patches: [{ file: 'server/websocket/client-websockets.ts', from: 'bytes.length, requests)', to: 'bytes.length)' }],
     detector: { by: 'test', file: 'server/websocket/client-websockets.test.ts' },
   },
   {
