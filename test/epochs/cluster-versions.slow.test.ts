@@ -170,7 +170,7 @@ test('concurrent upgrades on several members start one epoch', async () => {
   }
 })
 
-test('a replica that would have bootstrapped with a newer version adopts that of the cluster it joins', async () => {
+async function replaceWithNewerBinary(crashes: boolean): Promise<void> {
   const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of [zero, one]) await restart(world, replica)
@@ -181,11 +181,24 @@ test('a replica that would have bootstrapped with a newer version adopts that of
   later.directory.requiredVersion = world.binaries.later
   later.start()
   await world.run(5000)
+  if (crashes) later.directory.addedVersionMs = 60_000
   assert.is(await settled(world, one.change({ kind: 'replace', id: 2, address: later.address })), null)
+  if (crashes) {
+    await reached(world, () => later.directory.durableEpoch === 1, 'it joins')
+    later.crash()
+    later.directory.addedVersionMs = 0
+    later.start()
+  }
   await reached(world, () => later.ready && zero.ready && one.ready, 'it takes part')
   await world.run(3000)
   for (const replica of [zero, one, later]) assert.ok(replica.mayRollBack, `replica ${replica.id}`)
-})
+}
+
+test('a replica that would have bootstrapped with a newer version adopts that of the cluster it joins', () =>
+  replaceWithNewerBinary(false))
+
+test('it also adopts that version if it crashes between its first checkpoint and the write of the version', () =>
+  replaceWithNewerBinary(true))
 
 test('a replica that crashes after an upgrade, before recording the version, records it on restart', async () => {
   const world = await bootstrapped(3)

@@ -1,6 +1,7 @@
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import type { Backup } from '../../src/consensus/node/base/requests.ts'
+import type { CheckpointReader } from '../../src/consensus/storage/checkpoints.ts'
 import { decodeFrame } from '../../src/core/codec/core.ts'
 import { epochOf, type Unsealed, unsealed } from '../../src/core/codec/frame.ts'
 import { initialMembership } from '../../src/core/protocol/membership.ts'
@@ -49,6 +50,10 @@ export const STORIES: { readonly [what: string]: () => Promise<void> } = {
   'a learner that is slow to record the version of its first epoch enters that once': slowLearner,
   'a learner that hears of a later epoch while it writes a checkpoint enters both in turn': overtakenLearner,
   'a member that hears of a later epoch while it reads a checkpoint enters both in turn': overtakenMember,
+  'a learner that hears of a later epoch during its first write of a transfer opens that once': () => slowSeal(false),
+  'a member that hears of a later epoch during its first write of a transfer opens that once': () => slowSeal(true),
+  'a learner that was added, has died and was removed can be added again by another member': addedAgain,
+  'a replica that is ready removes what an interrupted transfer has left': leftOver,
   'an emptied replica that is cut off while it writes its first checkpoint does not bootstrap': () => cutOff(15_000, 0),
   'an emptied replica that is cut off while it records the version does not bootstrap': () => cutOff(0, 15_000),
   'the journal of an epoch that has ended stays until a checkpoint has the state': lackingState,
@@ -411,6 +416,71 @@ async function overtake(world: World, replica: Replica): Promise<void> {
   await reached(world, () => replica.epoch === 1, 'it enters epoch 1')
   await reached(world, () => replica.epoch === 2 && replica.ready, 'it takes part')
   assert.is(await settled(world, ask(replica, 'r k')), 'x')
+}
+
+/** Delays the disk of a replica while it writes the seal of a peer's checkpoint. Resolves when that write begins. */
+async function untilSealing(world: World, replica: Replica, ms: number): Promise<void> {
+  const { store } = (replica.run as ReplicaRun).boot
+  const receive = store.receive.bind(store)
+  store.receive = (origin, seal) => {
+    store.receive = receive
+    replica.addedDiskMs = ms
+    return receive(origin, seal)
+  }
+  await reached(world, () => replica.addedDiskMs > 0, 'it receives a checkpoint')
+  await world.run(1)
+  replica.addedDiskMs = 0
+}
+
+async function slowSeal(isMember: boolean): Promise<void> {
+  const world = await bootstrapped(3)
+  const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
+  assert.is(await settled(world, ask(zero, 'a k x')), '1')
+  const late = isMember ? two : await startLearner(world)
+  const add = () => zero.change({ kind: 'add', address: late.address })
+  if (isMember) {
+    two.crash()
+    assert.is(await settled(world, zero.change({ kind: 'writes', isReadOnly: true })), null)
+    two.start()
+  }
+  const adding = isMember ? null : add()
+  await untilSealing(world, late, 1500)
+  assert.is(await settled(world, one.change({ kind: 'writes', isReadOnly: !isMember })), null)
+  if (adding !== null && (await settled(world, adding)) !== null) {
+    await reached(world, () => zero.ready, 'the next epoch starts')
+    assert.is(await settled(world, add()), null)
+  }
+  await reached(world, () => late.ready, 'it takes part')
+  assert.is(await settled(world, ask(late, 'r k')), 'x')
+}
+
+/** The learner never receives the end of the epoch, so its directory is still that of a learner. */
+async function addedAgain(): Promise<void> {
+  const world = await bootstrapped(3)
+  const [zero, one] = world.replicas as [Replica, Replica]
+  const three = await startLearner(world)
+  world.onStage = (replica, stage) => {
+    if (replica === zero && stage === 'closes') world.time.after(0, () => three.crash())
+  }
+  assert.is(await settled(world, zero.change({ kind: 'add', address: three.address })), null)
+  world.onStage = () => {}
+  assert.is(await settled(world, zero.change({ kind: 'remove', id: 3 })), null)
+  three.start()
+  await world.run(2000)
+  assert.is(await settled(world, one.change({ kind: 'add', address: three.address })), null)
+  await reached(world, () => three.ready, 'it takes part')
+}
+
+async function leftOver(): Promise<void> {
+  const world = await bootstrapped(3)
+  const [zero, , two] = world.replicas as [Replica, Replica, Replica]
+  const reader = await settled(world, zero.runner?.member.checkpointer?.take() as Promise<CheckpointReader>)
+  await settled(world, (two.run as ReplicaRun).boot.store.receive({ sender: 0, number: reader.number }, reader.seal))
+  reader.close()
+  two.crash()
+  const { count } = two.directory.checkpoints
+  two.start()
+  await reached(world, () => two.ready && two.directory.checkpoints.count < count, 'it removes the checkpoint')
 }
 
 /** The members are silent for longer than a replica with a new directory waits before it bootstraps. */

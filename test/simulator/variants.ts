@@ -54,6 +54,7 @@ export function withChanges(options: Options): Options {
       rounds: random.pick([0, 0, 1, 3]),
       readMs: random.pick([0, 0, 0, 20]),
       readingMs: random.pick([0, 0, 6]),
+      slowVersions: stream(options.seed, 'slow versions').pick([0, 0, 0.3]),
     },
     faults: [...faults, ...drawChanges(random, durationMs)],
   }

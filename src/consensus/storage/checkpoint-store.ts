@@ -29,6 +29,8 @@ export class FileCheckpoints implements CheckpointStore {
   #needed = 0
   #writer: SealingWriter | null = null
   #receiver: ChunkReceiver | null = null
+  /** The last change to the files of the received checkpoint; null if all have ended. */
+  #receiving: Promise<unknown> | null = null
   #removing: Promise<unknown> = Promise.resolve()
   #closing: Promise<void> | null = null
 
@@ -91,7 +93,8 @@ export class FileCheckpoints implements CheckpointStore {
   received(): CheckpointReceiver | null {
     this.#assertOpen()
     const origin = this.#files.received
-    if (this.#receiver !== null || origin === null) return this.#receiver
+    if (this.#receiving !== null || origin === null) return null
+    if (this.#receiver !== null) return this.#receiver
     let file: RecordFile | null = null
     try {
       file = this.#files.openReceived(origin)
@@ -99,42 +102,61 @@ export class FileCheckpoints implements CheckpointStore {
     } catch (error) {
       // A corrupt partial checkpoint is removed, because it can be fetched again.
       if ((error as EpaxosError).code !== ErrorCode.corrupt) throw error
-      this.#removeReceived(file)
+      void this.#inTurn(() => this.#removeReceived(file))
     }
     return this.#receiver
-  }
-
-  #removeReceived(file: RecordFile | null): void {
-    const closed = file?.close().catch(() => {}) ?? Promise.resolve()
-    this.#removing = Promise.all([this.#removing, closed.then(() => this.#files.removeReceived())])
   }
 
   async receive(origin: CheckpointOrigin, seal: Uint8Array): Promise<CheckpointReceiver> {
     this.#assertOpen()
     const decoded = decodeSeal(seal)
     if (typeof decoded === 'string') throw new EpaxosError(ErrorCode.malformed, `the checkpoint footer ${decoded}`)
-    await this.#receiver?.discard()
-    await this.#removing
-    await this.#files.removeReceived()
-    this.#assertOpen()
-    const file = this.#files.openReceived(origin)
-    try {
-      await file.write([{ key: SEAL_KEY, record: seal }])
-    } catch (error) {
-      await file.close().catch(() => {})
-      await this.#files.removeReceived()
-      throw error
-    }
-    this.#receiver = this.#receiverOf(origin, file)
-    return this.#receiver
+    return await this.#inTurn(async () => {
+      await this.#removeReceived()
+      this.#assertOpen()
+      const file = this.#files.openReceived(origin)
+      try {
+        await file.write([{ key: SEAL_KEY, record: seal }])
+        this.#receiver = this.#receiverOf(origin, file)
+        return this.#receiver
+      } catch (error) {
+        await this.#removeReceived(file)
+        throw error
+      }
+    })
+  }
+
+  discardReceived(): void {
+    if (this.#closing === null && this.#files.received !== null) void this.#inTurn(() => this.#removeReceived())
   }
 
   #receiverOf(origin: CheckpointOrigin, file: RecordFile): ChunkReceiver {
     const where = `${this.#where}/received from replica ${origin.sender}`
-    return new ChunkReceiver(origin, file, where, async () => {
-      this.#receiver = null
-      await this.#files.removeReceived()
+    const receiver: ChunkReceiver = new ChunkReceiver(origin, file, where, () =>
+      this.#inTurn(async () => {
+        if (this.#receiver === receiver) await this.#removeReceived()
+      }),
+    )
+    return receiver
+  }
+
+  async #removeReceived(opened: Pick<RecordFile, 'close'> | null = this.#receiver): Promise<void> {
+    this.#receiver = null
+    await opened?.close().catch(() => {})
+    await this.#files.removeReceived()
+  }
+
+  /**
+   * Runs the changes to the received checkpoint one at a time, because the transfers of two epochs can overlap. Opening
+   * an LMDB file truncates it, which kills the process if an earlier write to it is still being committed.
+   */
+  #inTurn<Result>(change: () => Promise<Result>): Promise<Result> {
+    const result = (this.#receiving ?? Promise.resolve()).then(change).finally(() => {
+      if (this.#receiving === ended) this.#receiving = null
     })
+    const ended: Promise<unknown> = result.catch(() => {})
+    this.#receiving = ended
+    return result
   }
 
   close(): Promise<void> {
@@ -144,6 +166,7 @@ export class FileCheckpoints implements CheckpointStore {
 
   async #close(): Promise<void> {
     await this.#writer?.abandon()
+    await this.#receiving
     await this.#receiver?.close()
     await this.#removing
     await Promise.all([...this.#opened.values()].map(({ file }) => file.close()))

@@ -247,24 +247,23 @@ export class ChunkReceiver implements CheckpointReceiver {
   readonly origin: CheckpointOrigin
   readonly #file: RecordFile
   readonly #where: string
-  readonly #gone: () => Promise<void>
+  readonly discard: () => Promise<void>
   readonly #reader: SealedReader
   received: number
   readonly #groups: GroupWriter
   #closed = false
-  #discarding: Promise<void> | null = null
 
   /**
    * @param where the location of the checkpoint, for error messages
-   * @param gone called when the checkpoint is discarded and its file is closed
+   * @param discard closes and removes the checkpoint
    * @throws EpaxosError `corrupt` if its seal cannot be read
    */
-  constructor(origin: CheckpointOrigin, file: RecordFile, where: string, gone: () => Promise<void>) {
+  constructor(origin: CheckpointOrigin, file: RecordFile, where: string, discard: () => Promise<void>) {
     this.origin = origin
     this.#file = file
     this.#groups = new GroupWriter(file)
     this.#where = where
-    this.#gone = gone
+    this.discard = discard
     this.#reader = this.#open()
     this.received = file.last
   }
@@ -293,11 +292,6 @@ export class ChunkReceiver implements CheckpointReceiver {
   read(): CheckpointReader {
     assert(this.received === this.chunkCount, 'a checkpoint cannot be read before all chunks are received')
     return this.#open()
-  }
-
-  discard(): Promise<void> {
-    this.#discarding ??= this.close().then(this.#gone)
-    return this.#discarding
   }
 
   /** Keeps the chunks received so far. */

@@ -60,7 +60,10 @@ export interface CheckpointStore {
    * @throws EpaxosError `storage` if there is no space, `resources`, or `closed`
    */
   begin(header: CheckpointHeader): CheckpointWriter
-  /** The partly received checkpoint of a peer, which survives restarts; null if there is none or it is unusable. */
+  /**
+   * The partly received checkpoint of a peer, which survives restarts. Null if there is none, if it is unusable, or
+   * while it is being replaced or removed.
+   */
   received(): CheckpointReceiver | null
   /**
    * Starts receiving a peer's checkpoint, and removes any other partly received one.
@@ -69,6 +72,8 @@ export interface CheckpointStore {
    * @throws EpaxosError `malformed` for an invalid seal, `storage` if there is no space, `resources`, or `closed`
    */
   receive(origin: CheckpointOrigin, seal: Uint8Array): Promise<CheckpointReceiver>
+  /** Removes the received checkpoint in the background, if there is one. Its receiver is closed. */
+  discardReceived(): void
   /** Abandons an unfinished checkpoint. Readers that are still open can no longer read. */
   close(): Promise<void>
 }

@@ -194,14 +194,12 @@ export class DataDirectory {
   }
 
   /**
-   * Durably raises the cluster version that a binary must support to open the directory. Throws an `EpaxosError`:
-   * `storage` or `disk_full`.
-   *
-   * @param joins the replica is joining a cluster, so the version that it would have bootstrapped with no longer
-   *   applies
+   * Durably raises the cluster version that a binary must support to open the directory. The first version of another
+   * origin replaces that of the binary which created the directory, even if it is lower: a replica that joins takes the
+   * version of its cluster. Throws an `EpaxosError`: `storage` or `disk_full`.
    */
-  async raiseVersion(version: ClusterVersion, joins = false): Promise<void> {
-    const needed = joins ? version : maxClusterVersion([this.requiredVersion, version])
+  async raiseVersion(version: ClusterVersion): Promise<void> {
+    const needed = this.owner.level === undefined ? version : maxClusterVersion([this.requiredVersion, version])
     if (isSameClusterVersion(needed, this.requiredVersion)) return
     await this.#write({ ...this.owner, ...versionsOf(needed), level: this.initialVersion })
   }

@@ -2,6 +2,7 @@ import type { NumberedRecord, RecordFile, RecordFiles } from '../../consensus/st
 import { FileCheckpoints } from '../../consensus/storage/checkpoint-store.ts'
 import type { CheckpointOrigin, CheckpointStore } from '../../consensus/storage/checkpoints.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { assert } from '../../core/protocol/assert.ts'
 import { type Random, tear } from './tear.ts'
 
 export interface MemoryCheckpointsOptions {
@@ -109,6 +110,9 @@ export class MemoryCheckpoints {
     const received = () => this.#received
     const numbers = () => [...files].filter(([, { whole }]) => whole).map(([number]) => number)
     const written = (effect: () => void) => this.#written(isAlive, effect)
+    let opened: Records | null = null
+    // LMDB may kill a process that opens a file again, or that loses it, during a write.
+    const assertClosed = () => assert(opened?.isOpen !== true, 'the file of a received checkpoint has one user')
     return {
       get complete() {
         return numbers().sort((a, b) => a - b)
@@ -134,13 +138,13 @@ export class MemoryCheckpoints {
         return received()?.origin ?? null
       },
       openReceived: (origin) => {
-        const present = received()
-        if (present !== null) return new Records(present.file, written, isAlive)
-        const file = { whole: false, completing: false, records: new Map() }
-        this.#received = { origin, file }
-        return new Records(file, written, isAlive)
+        assertClosed()
+        this.#received ??= { origin, file: { whole: false, completing: false, records: new Map() } }
+        opened = new Records(this.#received.file, written, isAlive)
+        return opened
       },
       removeReceived: async () => {
+        assertClosed()
         if (isAlive()) this.#received = null
       },
     }
@@ -170,7 +174,7 @@ class Records implements RecordFile {
   readonly #file: File
   readonly #written: (effect: () => void) => Promise<void>
   readonly #isAlive: () => boolean
-  #open = true
+  isOpen = true
 
   constructor(file: File, written: (effect: () => void) => Promise<void>, isAlive: () => boolean) {
     this.#file = file
@@ -185,7 +189,7 @@ class Records implements RecordFile {
   }
 
   read(key: number): Uint8Array | null {
-    if (!this.#open || !this.#isAlive()) throw new EpaxosError(ErrorCode.closed, 'The memory disk is closed')
+    if (!this.isOpen || !this.#isAlive()) throw new EpaxosError(ErrorCode.closed, 'The memory disk is closed')
     return this.#file.records.get(key)?.slice() ?? null
   }
 
@@ -194,6 +198,6 @@ class Records implements RecordFile {
   }
 
   async close(): Promise<void> {
-    this.#open = false
+    this.isOpen = false
   }
 }

@@ -5,7 +5,7 @@ import { freshSeed, Random } from '../../support/random.ts'
 import { rejects } from '../../support/throws.ts'
 import type { Subject } from './checkpoint-compliance.ts'
 import { bytes, expectLatest, header, type Sample, same, sampleOf, take } from './checkpoint-samples.ts'
-import { text } from './compliance.ts'
+import { nextTurn, text } from './compliance.ts'
 
 type Test = (title: string, body: (subject: Subject) => Promise<void>) => void
 /** Returns a complete checkpoint of another replica, to be received. */
@@ -86,6 +86,39 @@ export function receivingTests(test: Test): void {
     expectLatest(store, 1, 'own')
     await store.close()
     assert.is(subject.count(), 2)
+  })
+
+  test('overlapping transfers take turns, and none opens a file that is being written or removed', async (subject) => {
+    const store = await subject.open()
+    const sender = await checkpointOf({ machine: text('state') })
+    const receiving = [1, 2, 3].map((number) => store.receive({ sender: 1, number }, sender.seal))
+    let isPending = true
+    const all = Promise.all(receiving).finally(() => {
+      isPending = false
+    })
+    for (; isPending; await nextTurn()) assert.ok([undefined, 3].includes(store.received()?.origin.number))
+    const [first, , last] = (await all) as [CheckpointReceiver, CheckpointReceiver, CheckpointReceiver]
+    await rejects(first.append(sender.chunk(0)), 'closed')
+    await first.discard()
+    assert.is(store.received(), last)
+    await receiveRest(last, sender)
+    const discarded = last.discard()
+    assert.is(store.received(), null)
+    const late = rejects(store.receive({ sender: 2, number: 1 }, sender.seal), 'closed')
+    await Promise.all([discarded, late, store.close()])
+    assert.is(subject.count(), 0)
+  })
+
+  test('a received checkpoint is discarded without being opened', async (subject) => {
+    const sender = await checkpointOf({ machine: text('state') })
+    const before = await subject.open()
+    await before.receive({ sender: 1, number: 1 }, sender.seal)
+    await before.close()
+    const store = await subject.open()
+    store.discardReceived()
+    assert.is(store.received(), null)
+    await store.close()
+    assert.is(subject.count(), 0)
   })
 
   test('an invalid seal, or a chunk of another checkpoint, is refused', async (subject) => {

@@ -33,6 +33,19 @@ async function made(directory: string): Promise<string> {
   return path
 }
 
+directories('the first cluster version replaces that of the binary, and later ones only raise it', () =>
+  withDirectory(async (directory) => {
+    const data = await DataDirectory.open(await made(directory), owner)
+    const [latest, required] = [owner.formatVersion, [] as number[]]
+    for (const format of [latest - 1, latest - 2, latest, latest - 1]) {
+      await data.raiseVersion({ format, machine: 0 })
+      required.push(data.requiredVersion.format)
+    }
+    assert.equal(required, [latest - 1, latest - 1, latest, latest])
+    await data.close()
+  }),
+)
+
 directories('a new directory is made for this user only, and keeps its incarnation', () =>
   withDirectory(async (directory) => {
     const path = join(directory, 'a', 'b')

@@ -80,4 +80,26 @@ export const STATE_TRANSFER: readonly Mutant[] = [
     patches: [{ file: CATCH_UP, from: 'of STATE_SECTIONS)', to: 'of STATE_SECTIONS.slice(0, 0))' }],
     detector: { by: 'test', file: 'consensus/node/checkpoints/releasing.slow.test.ts' },
   },
+  {
+    name: 'a received checkpoint is opened while it is being replaced',
+    patches: [{ file: 'consensus/storage/checkpoint-store.ts', from: 'this.#receiving !== null || ', to: '' }],
+    detector: {
+      by: 'story',
+      story: 'a learner that hears of a later epoch during its first write of a transfer opens that once',
+    },
+  },
+  {
+    name: 'a feed admits its learner after that was removed',
+    patches: [
+      {
+        file: 'consensus/node/epochs/learner-feed.ts',
+        from: '!this.hasEnded || memberWith(',
+        to: '!this.hasEnded && memberWith(',
+      },
+    ],
+    detector: {
+      by: 'story',
+      story: 'a learner that was added, has died and was removed can be added again by another member',
+    },
+  },
 ]

@@ -34,7 +34,9 @@ export class Directory implements DirectoryEpochs {
   readonly space: DiskSpace
   /** The cluster version that a binary must support to open the directory. */
   requiredVersion = MIN_CLUSTER_VERSION
-  /** Recording that version takes this much longer than a write. */
+  /** Whether that is no longer the version with which the directory was created. */
+  hasNewVersion = false
+  /** Recording a version takes this much longer than a write. */
   addedVersionMs = 0
   /** The process that uses the directory. */
   run: ReplicaRun | null = null
@@ -84,6 +86,7 @@ export class Directory implements DirectoryEpochs {
     this.#members = other.#members
     this.#readUpTo = other.#readUpTo
     this.requiredVersion = other.requiredVersion
+    this.hasNewVersion = other.hasNewVersion
     return this
   }
 

@@ -8,7 +8,7 @@ import type { RequiredVersion } from '../../../src/consensus/node/epochs/upgrade
 import { asMember, firstOf } from '../../../src/consensus/node/identity/bootstrap-guard.ts'
 import type { CheckpointStore } from '../../../src/consensus/storage/checkpoints.ts'
 import type { Journal } from '../../../src/consensus/storage/journal.ts'
-import { type ClusterVersion, supports } from '../../../src/core/protocol/cluster-version.ts'
+import { type ClusterVersion, isSameClusterVersion, supports } from '../../../src/core/protocol/cluster-version.ts'
 import type { Message } from '../../../src/core/protocol/messages.ts'
 import { MemoryTransport } from '../../../src/testing/memory/memory-links.ts'
 import { memberAddress, urlOf } from '../../support/clusters/members.ts'
@@ -26,6 +26,9 @@ import { hostOf, initialStateOf } from './machine-host.ts'
 import { SimulatedProcess } from './process.ts'
 import { SimulatedSpace } from './simulated-space.ts'
 import type { World } from './world.ts'
+
+/** The longest delay of a slow write of the cluster version. */
+const MAX_VERSION_MS = 1500
 
 export const CLUSTER = 'simulated'
 
@@ -214,19 +217,32 @@ export class ReplicaRun {
     this.#world.onMember(this, member)
   }
 
-  /** The required version of the directory. The file is written even if the process crashes before it is notified. */
+  /**
+   * The required version of the directory. The file is written even if the process crashes before it is notified,
+   * unless it crashes during the delay of a slow write.
+   */
   get #needs(): RequiredVersion {
-    const { directory } = this.boot
+    const { directory, id, number } = this.boot
+    const { time, options } = this.#world
+    const random = stream(options.seed, `version ${id} ${number}`)
+    const write = (version: ClusterVersion, done: () => void) =>
+      time.after(options.disk.maxMs, () => {
+        if (!directory.hasNewVersion || !supports(directory.requiredVersion, version)) {
+          directory.hasNewVersion ||= !isSameClusterVersion(directory.requiredVersion, version)
+          directory.requiredVersion = version
+        }
+        this.process.run(done)
+      })
     return {
       get requiredVersion() {
         return directory.requiredVersion
       },
-      raiseVersion: (level, joins = false) =>
+      raiseVersion: (version) =>
         new Promise((resolve) => {
-          this.#world.time.after(this.#world.options.disk.maxMs + directory.addedVersionMs, () => {
-            if (joins || !supports(directory.requiredVersion, level)) directory.requiredVersion = level
-            this.process.run(resolve)
-          })
+          const isSlow = !this.#world.healed && random.chance(options.changes?.slowVersions ?? 0)
+          const delayMs = directory.addedVersionMs + (isSlow ? random.next() * MAX_VERSION_MS : 0)
+          if (delayMs === 0) write(version, resolve)
+          else time.after(delayMs, () => this.process.run(() => write(version, resolve)))
         }),
     }
   }

@@ -90,6 +90,10 @@ export class WatchedCheckpoints implements CheckpointStore {
     return this.#watched(await this.#settling(this.#inner.receive(origin, seal)))
   }
 
+  discardReceived(): void {
+    this.#inner.discardReceived()
+  }
+
   #watched(receiver: CheckpointReceiver): CheckpointReceiver {
     const { header, origin, bytes, chunkCount } = receiver
     return {

@@ -13,6 +13,8 @@ export interface ChangeOptions {
   readonly readMs: number
   /** See `ProcessOptions`. */
   readonly readingMs: number
+  /** The probability that a write of the cluster version is slow; 0 if absent. */
+  readonly slowVersions?: number
 }
 
 /** The maximum number of members. */

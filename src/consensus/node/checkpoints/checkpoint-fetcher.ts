@@ -372,7 +372,11 @@ export class CheckpointFetcher {
   async #onError(error: Error): Promise<void> {
     const { logger, failed } = this.#options
     const code = error instanceof EpaxosError ? error.code : null
-    if (code === ErrorCode.closed) return
+    if (code === ErrorCode.closed) {
+      // Another transfer has replaced the checkpoint, or the replica is closing and keeps it for its next start.
+      this.#detach()
+      return this.#switchPeer(NOT_YET_MS)
+    }
     const isForeign = code === ErrorCode.corrupt || code === ErrorCode.malformed
     if (!isForeign && code !== ErrorCode.storage) return failed(error)
     logger.error({ error: error.message }, 'failed to fetch checkpoint from peer; will retry')

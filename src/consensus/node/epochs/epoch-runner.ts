@@ -302,7 +302,7 @@ export class EpochRunner {
   async #begin(start: EpochStart, sessions: SessionRegistry | null): Promise<void> {
     const { machine, transport, clock, logger } = this.#options
     const { members, previous } = start
-    await this.#options.needs?.raiseVersion(members.clusterVersion, this.#epochs === null)
+    await this.#options.needs?.raiseVersion(members.clusterVersion)
     const isRollover =
       members.isReadOnly === previous.isReadOnly &&
       isSameClusterVersion(members.clusterVersion, previous.clusterVersion)

@@ -2,6 +2,7 @@ import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { encodeRecords } from '../../../core/codec/core.ts'
 import { contains } from '../../../core/protocol/executed.ts'
 import type { CoreStatus } from '../../../core/protocol/handle.ts'
+import type { Membership } from '../../../core/protocol/membership.ts'
 import {
   type CheckpointAsk,
   type LogAsk,
@@ -177,6 +178,14 @@ export class LearnerFeed implements ExecutionListener {
     this.#end = { start: encodeEpochStart(next), members: encodeRecords(members, next.members.clusterVersion) }
     this.#progressMs = this.#options.clock.now()
     this.#sendEntries()
+  }
+
+  /**
+   * Called when an epoch has started here. The feed only remains to send the end of the previous one to a member:
+   * otherwise it would keep admitting a removed learner, and distract it from the next member that adds it.
+   */
+  settled(members: Membership): void {
+    if (!this.hasEnded || memberWith(members, this.#options.incarnation) === null) this.stop(superseded())
   }
 
   /** Handles a request for the batches after a checkpoint. A checkpoint request only counts as progress here. */

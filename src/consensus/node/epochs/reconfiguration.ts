@@ -305,7 +305,7 @@ export class Reconfiguration {
 
   /** Wakes the callers that wait for the next epoch. */
   settled(): void {
-    if (this.#feed?.hasEnded === false) this.#feed.stop(superseded())
+    this.#feed?.settled(this.#options.node.members)
     this.#rollover.begin()
     for (const resolve of this.#awaited.splice(0)) resolve()
   }

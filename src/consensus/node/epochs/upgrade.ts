@@ -19,10 +19,10 @@ import type { Reconfiguration } from './reconfiguration.ts'
 export interface RequiredVersion {
   readonly requiredVersion: ClusterVersion
   /**
-   * Durably raises the required version. If the replica `joins`, the version replaces the one that it recorded for a
-   * bootstrap. Rejects with an `EpaxosError`.
+   * Durably raises the required version. One that was only recorded for a bootstrap is replaced, even by a lower one.
+   * Rejects with an `EpaxosError`.
    */
-  raiseVersion(version: ClusterVersion, joins?: boolean): Promise<void>
+  raiseVersion(version: ClusterVersion): Promise<void>
 }
 
 export interface UpgradeOptions {
@@ -136,7 +136,7 @@ export class Upgrade {
 
   async #need(version: ClusterVersion): Promise<void> {
     const { needs, logger } = this.#options
-    await needs.raiseVersion(version)
+    await needs.raiseVersion(maxClusterVersion([needs.requiredVersion, version]))
     logger.info(version, 'recorded the new cluster version; older binaries can no longer open the data directory')
     this.#notify()
   }

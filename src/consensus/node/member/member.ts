@@ -217,6 +217,7 @@ export class Member implements ServingParts, LongCommandListener {
       caughtUp: () => {
         this.#poison?.clear()
         this.#poison = null
+        this.catchUp?.caughtUp()
       },
     })
     const sweeper = new Sweeper({
