@@ -6,6 +6,7 @@ import { allReadyAt, convergedAt, until } from '../live/cluster.ts'
 import type { Random } from '../support/random.ts'
 import { timeoutFor } from '../support/time-limits.ts'
 import { Clients } from './clients.ts'
+import { hasSlowDisk, slowDisk } from './faults.ts'
 import { writeHistory } from './history-file.ts'
 import { CONVERGE_MS, judge, promised, type Round, roundOf, Violation } from './round.ts'
 
@@ -29,11 +30,18 @@ const CLIENTS = 3
 /** What a fault hits while the members change: nothing, the new replica, or any one. */
 type Victims = 'none' | 'learner' | 'any'
 
+/** What a replica logs at each stage of a transfer or a join. */
+const FETCHING = 'fetching a checkpoint from a peer'
+const STAGES = [FETCHING, 'checkpoint loaded', 'installed checkpoint', 'joined the cluster', 'epoch started']
+
+/** The longest delay of a sync of a replica that fetches the state. */
+const MAX_SYNC_MS = 800
+
 /**
  * Under load, a cluster of one grows to three and then five members, permanently loses two, replaces one of them,
  * removes the other, and shrinks to three. Until then at most one other replica is down, and only if a quorum remains.
  * A storm follows: back-to-back changes with several concurrent faults, during which client latency is not checked.
- * Throws a {@link Violation} if a guarantee is violated.
+ * Nor is it in the disturbed transfers at the end. Throws a {@link Violation} if a guarantee is violated.
  */
 export async function playGrowth(cluster: ChangingCluster, options: GrowthOptions): Promise<Round> {
   const first = await cluster.open()
@@ -47,6 +55,7 @@ export async function playGrowth(cluster: ChangingCluster, options: GrowthOption
     await growth.play(clients)
     const { longestMs } = clients
     if (options.waves > 0) await growth.storm(clients)
+    if (options.waves > 0) await growth.disturbTransfers(clients)
     await clients.stop()
     const urls = growth.urls
     await promised('all members execute the same', () => convergedAt(urls, timeoutFor(CONVERGE_MS)))
@@ -63,6 +72,10 @@ export async function playGrowth(cluster: ChangingCluster, options: GrowthOption
   } finally {
     await clients.close()
   }
+}
+
+function has(site: Site): (members: Members) => boolean {
+  return ({ members }) => members.some(({ address }) => address === site.address)
 }
 
 class Growth {
@@ -125,6 +138,52 @@ class Growth {
     })
   }
 
+  /** A member returns one epoch behind, and a learner joins. See {@link #disturb}. */
+  async disturbTransfers(clients: Clients): Promise<void> {
+    await this.#told(clients, 'a disturbed return', async () => {
+      const site = this.#take()
+      await site.stop('SIGKILL')
+      await this.#startEpochs()
+      await this.#disturb(site, async () => {})
+    })
+    await this.#told(clients, 'a disturbed join', async () => {
+      const learner = await this.#cluster.open()
+      await until('the learner has its directory', async () => learner.log.includes('not ready'))
+      await learner.stop('SIGTERM')
+      await this.#disturb(learner, () => this.#change({ add: learner.address }, has(learner)))
+    })
+  }
+
+  /** Starts a replica on a slow disk. Further epochs start during its transfer, and it is killed at a random stage. */
+  async #disturb(site: Site, change: () => Promise<void>): Promise<void> {
+    const { random, log } = this.#options
+    const [syncMs, stage] = [1 + random.below(MAX_SYNC_MS), random.pick(STAGES)]
+    log(`  syncs of ${syncMs} ms for ${site.address}, until "${stage}"`)
+    site.start(hasSlowDisk ? slowDisk(1000 * syncMs)() : [])
+    // Not every transfer has each stage.
+    const reaches = async (text: string) => {
+      const isOver = async () =>
+        site.log.includes(text) || site.log.includes(STAGES.at(-1) as string) || !site.isRunning
+      await until(`the replica logs "${text}"`, isOver)
+    }
+    const disturb = async () => {
+      await reaches(FETCHING)
+      await this.#startEpochs()
+      await reaches(stage)
+      await pause(random.next() * syncMs)
+      if (site.crash !== null) throw new Violation(site.crash)
+      await site.stop('SIGKILL')
+      site.start()
+    }
+    await Promise.all([change(), disturb()])
+    this.#live.push(site)
+  }
+
+  /** Starts two epochs with the same members. */
+  async #startEpochs(): Promise<void> {
+    for (const readOnly of [true, false]) await this.#change({ readOnly }, (members) => members.readOnly === readOnly)
+  }
+
   /** Runs one step, and logs what the clients saw. */
   async #told(clients: Clients, what: string, step: () => Promise<void>): Promise<void> {
     const before = performance.now()
@@ -158,21 +217,13 @@ class Growth {
 
   async #add(victims: Victims): Promise<void> {
     const learner = await this.#cluster.open()
-    await this.#during(victims, learner, () =>
-      this.#change({ add: learner.address }, ({ members }) =>
-        members.some(({ address }) => address === learner.address),
-      ),
-    )
+    await this.#during(victims, learner, () => this.#change({ add: learner.address }, has(learner)))
     this.#live.push(learner)
   }
 
   async #replace(id: number, victims: Victims = 'learner'): Promise<void> {
     const learner = await this.#cluster.open()
-    await this.#during(victims, learner, () =>
-      this.#change({ replace: id, by: learner.address }, ({ members }) =>
-        members.some(({ address }) => address === learner.address),
-      ),
-    )
+    await this.#during(victims, learner, () => this.#change({ replace: id, by: learner.address }, has(learner)))
     this.#live.push(learner)
   }
 

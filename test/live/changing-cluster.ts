@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Members } from '../../src/consensus/node/base/requests.ts'
-import { Cli } from '../support/cli.ts'
+import { Cli, PROGRAM } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 
 /** One replica: its data directory and its command line, which stays the same. */
@@ -13,6 +13,8 @@ export class Site {
   readonly #client: string
   readonly #line: readonly string[]
   #cli: Cli | null = null
+  /** The output of an earlier process that a signal had ended before it was stopped. */
+  #crash: string | null = null
 
   constructor(line: readonly string[], address: string, client: string, data: string) {
     this.#line = line
@@ -32,11 +34,18 @@ export class Site {
 
   /** The output of a process that ended by itself; null if it did not. */
   get crash(): string | null {
-    return this.#cli?.ended ? `the replica at ${this.address} has ended:\n${this.#cli.stderr}` : null
+    if (!this.#cli?.ended) return this.#crash
+    return `the replica at ${this.address} has ended with ${this.#cli.process.signalCode ?? 'an exit'}:\n${this.log}`
   }
 
-  start(): void {
-    this.#cli = new Cli(this.#line)
+  /** The log of the current process. */
+  get log(): string {
+    return this.#cli?.stderr ?? ''
+  }
+
+  /** @param before a prefix for the command line, such as a tracer */
+  start(before: readonly string[] = []): void {
+    this.#cli = new Cli(this.#line, {}, [...before, process.execPath, PROGRAM])
   }
 
   signal(signal: NodeJS.Signals): void {
@@ -46,6 +55,7 @@ export class Site {
   /** Ends the process, if it runs, and waits until it is gone. */
   async stop(signal: NodeJS.Signals): Promise<void> {
     const cli = this.#cli
+    if (cli?.process.signalCode) this.#crash = this.crash
     this.#cli = null
     if (cli === null || cli.ended) return
     cli.process.kill(signal)
@@ -86,7 +96,7 @@ export class ChangingCluster {
     const [peer, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
     const place = this.#sites.length === 0 ? ['--id', '0', '--peers', peer] : ['--join', peer]
     const data = join(this.#folder, `${this.#sites.length}`)
-    const line = ['replica', ...place, '--client', client, '--data', data, '--log-level', 'warn']
+    const line = ['replica', ...place, '--client', client, '--data', data, '--log-level', 'info']
     const site = new Site(line, peer, client, data)
     this.#sites.push(site)
     site.start()
