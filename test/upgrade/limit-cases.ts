@@ -236,6 +236,13 @@ function* receivers(): Iterable<Uint8Array> {
   yield* [command, commands.sequenceCommand([command])]
 }
 
+function* taggedCursors(): Iterable<Words> {
+  yield ['mset', 'a', 1, 'b', 2, 'c', 3]
+  for (const cursor of ['4294967295', '4294967296', '6442450944', '9007199254740991', '9007199254740992', '-1']) {
+    yield ['scan', cursor]
+  }
+}
+
 function inEachWay(name: string, calls: () => Iterable<Words>) {
   return Object.fromEntries(
     Object.entries(WAYS).map(([way, encode]) => [`${name}, ${way}`, () => [...calls()].flatMap(encode)]),
@@ -251,6 +258,7 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   [WITH_RECEIVERS]: receivers,
   ...inEachWay('BITPOS', bitRanges),
   ...inEachWay('ZSCAN', sortedScans),
+  ...inEachWay('cursors of SCAN', taggedCursors),
   ...inEachWay('long strings', longStrings),
   ...inEachWay('SORT', sortedStrings),
   'long strings, in opcodes and JSON commands': longStringsOfOpcodes,

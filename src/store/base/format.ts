@@ -18,6 +18,8 @@ export interface Format {
   readonly scansByScore: boolean
   /** A script carries the number of receivers of its channels, which `PUBLISH` returns. */
   readonly countsReceivers: boolean
+  /** A cursor of `SCAN` may name the member that has issued it. */
+  readonly hasTaggedCursors: boolean
 }
 
 /** Never change what this returns for a frozen format. */
@@ -30,6 +32,7 @@ export function formatOf(number: number): Format {
     clampsBitPosRange: number >= 14,
     scansByScore: number >= 14,
     countsReceivers: number >= 14,
+    hasTaggedCursors: number >= 15,
   }
 }
 

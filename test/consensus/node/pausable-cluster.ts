@@ -6,6 +6,7 @@ import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import type { EpochRunnerOptions } from '../../../src/consensus/node/epochs/epoch-runner-options.ts'
 import type { Transport } from '../../../src/consensus/transport/transport.ts'
 import type { EpaxosError } from '../../../src/core/base/errors.ts'
+import { FORMAT_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoints.ts'
 import { MemoryDisk } from '../../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, type MemoryNetworkOptions, MemoryTransport } from '../../../src/testing/memory/memory-links.ts'
@@ -81,6 +82,8 @@ export interface PausableOptions {
   readonly roundTripMs?: readonly (readonly number[])[]
   readonly links?: Pick<MemoryNetworkOptions, 'bytesPerMs' | 'fate'>
   readonly forwarding?: boolean
+  /** The format of the cluster; by default the latest. */
+  readonly format?: number
   readonly clientBudgetBytes?: number
   readonly checkpointLimits?: CheckpointLimits
   readonly processOf?: (time: VirtualTime) => SimulatedProcess
@@ -96,6 +99,7 @@ export async function withPausableCluster(
     roundTripMs = NEAR,
     links = {},
     forwarding = true,
+    format = FORMAT_VERSION,
     clientBudgetBytes = 1 << 30,
     checkpointLimits = ONLY_AT_NEW_EPOCHS,
     processOf = (time) => new SimulatedProcess(time, { rate: 1, turnMs: 0.1 }),
@@ -121,7 +125,8 @@ export async function withPausableCluster(
     return new MemoryDisk({ schedule })
   })
   const members = processes.map((clock, id) => {
-    const identity = identityOf(id, replicas)
+    const latest = identityOf(id, replicas)
+    const identity = { ...latest, members: { ...latest.members, clusterVersion: { format, machine: 0 } } }
     return new EpochRunner({
       ...runner,
       identity,

@@ -145,4 +145,9 @@ export const APPLICATIONS: readonly Mutant[] = [
     ],
     detector: { by: 'simulator', variant: 'strings' },
   },
+  {
+    name: 'a step of SCAN trusts the cursor of any member',
+    patches: [{ file: 'server/redis/commands/scans.ts', from: 'tag > 0 && tag === ownTag', to: 'tag > 0' }],
+    detector: { by: 'test', file: 'server/redis/commands/scans.slow.test.ts' },
+  },
 ]

@@ -21,12 +21,12 @@ function unchecked(what: string, ...patches: readonly Patch[]): Mutant {
   return { name: `older format: ${what}`, patches, detector: { by: 'test', file: RELEASE_COMPARISON } }
 }
 
-/** A field of `Format` has its new value in format 13 too. */
-function early(field: string): Mutant {
+/** A field of `Format` has its new value in the format before `since` too. */
+function early(field: string, since: number): Mutant {
   return unchecked(field, {
     file: 'store/base/format.ts',
-    from: `${field}: number >= 14`,
-    to: `${field}: number >= 13`,
+    from: `${field}: number >= ${since}`,
+    to: `${field}: number >= ${since - 1}`,
   })
 }
 
@@ -58,8 +58,9 @@ const RESULT_BYTES = 'store/key-value/result-bytes.ts'
 
 const OLDER_FORMAT: readonly Mutant[] = [
   ...['maxKeyBytes', 'maxStringBytes', 'hasPagedStrings', 'clampsBitPosRange', 'scansByScore', 'countsReceivers'].map(
-    early,
+    (field) => early(field, 14),
   ),
+  early('hasTaggedCursors', 15),
   unchecked('a footprint', ignored('store/key-value/machine.ts', 'keys, this.format)', 'this.format')),
   unchecked('the key of an item', { file: OPERATIONS, from: 'keyLength > format.maxKeyBytes', to: 'keyLength > 8192' }),
   unchecked('the footprint of a data command', ignored(OPERATIONS, 'keyEnd, end, format), keys)', 'format')),

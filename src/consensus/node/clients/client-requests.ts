@@ -136,7 +136,15 @@ export class ClientRequests {
     if (typeof requester.stream === 'object') this.#streams.carries(requester.stream.chain, group.length)
     try {
       if (isWatching) serving.watches.submit(group, counted)
-      else if (isQuery) dispatchQuery(serving, group, consistency, counted, min, requester)
+      else if (isQuery)
+        dispatchQuery(
+          serving,
+          group,
+          mode === 'local' && this.#isFresh ? 'stale' : consistency,
+          counted,
+          min,
+          requester,
+        )
       else if (isSteady) this.#dispatch(serving, group, mode, counted, min, nowMs, requester)
       else this.#dispatchOrHold(serving, group, mode, counted, min, nowMs, requester)
     } catch (error) {
@@ -168,6 +176,10 @@ export class ClientRequests {
 
   get ageMs(): number | null {
     return this.#serving?.freshness.ageMs(this.#clock.now()) ?? null
+  }
+
+  get #isFresh(): boolean {
+    return (this.ageMs ?? Number.POSITIVE_INFINITY) <= MAX_LOCAL_AGE_MS
   }
 
   /** Why a request with this consistency is refused now, or null. The later stages do not check this again. */
@@ -209,7 +221,7 @@ export class ClientRequests {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond, false, requester)) return
       throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: each command must read exactly one key')
     }
-    const isLocal = mode === 'local' && (this.ageMs ?? Number.POSITIVE_INFINITY) <= MAX_LOCAL_AGE_MS
+    const isLocal = mode === 'local' && this.#isFresh
     if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester)
     // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
     // through the log, where the key is deleted first.

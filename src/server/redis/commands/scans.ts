@@ -22,7 +22,7 @@ const TOO_MANY = 'ERR too many matching keys: use SCAN'
 /** Encodes the keys of one step of `KEYS`. It is empty between steps. */
 const stepKeys = new RespWriter()
 
-export function query(command: Uint8Array, plan: Pick<Plan, 'reply' | 'more' | 'isFiltered'>): Plan {
+export function query(command: Uint8Array, plan: Pick<Plan, 'reply' | 'more' | 'isFiltered' | 'isLocal'>): Plan {
   return { operations: [command], reads: true, isAlone: true, ...plan }
 }
 
@@ -47,17 +47,25 @@ function readStep(
   return { cursor, found: readable.flatMap((key) => shownKey(database, key) ?? []) }
 }
 
+/**
+ * A scan needs a state with every write that was acknowledged before its first step. A member that has issued a cursor
+ * has had such a state, so it tags its cursors, and reads locally if it gets one back. The tag is the id and not the
+ * row, which members of two epochs may share.
+ */
 export function scan(call: RedisCall): Plan {
-  const { session } = call
+  const { session, port } = call
   const { database } = session
-  const { cursor, count, pattern, type } = scanOptions(new Arguments('scan', call.args.slice(1)))
+  const { format } = port.store
+  const { tag, cursor, count, pattern, type } = scanOptions(new Arguments('scan', call.args.slice(1)), format)
+  const ownTag = format.hasTaggedCursors ? (port.replica.id ?? -1) + 1 : 0
   const max = Math.min(count, pattern === null ? MAX_KEYS : keysFor(pattern))
   return query(step(database, cursor, max, type), {
     isFiltered: true,
+    isLocal: tag > 0 && tag === ownTag && cursor > 0,
     reply(out, _, result) {
       const { cursor, found } = readStep(result, session)
       out.array(2)
-      out.text(String(cursor))
+      out.text(String(cursor === 0 ? 0 : cursor + ownTag * CURSORS))
       writeKeys(
         out,
         found.filter((key) => pattern === null || matches(pattern, key)),
@@ -83,6 +91,7 @@ export function keys(call: RedisCall): Plan {
   const walk = (from: number): Plan =>
     query(step(database, from, max), {
       isFiltered: true,
+      isLocal: from > 0,
       more(result) {
         const { cursor, found } = readStep(result, session)
         for (const key of found) {

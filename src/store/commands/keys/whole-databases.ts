@@ -1,3 +1,4 @@
+import type { Format } from '../../base/format.ts'
 import { effortOf, matches } from '../../base/glob.ts'
 import { meter } from '../../base/meter.ts'
 import { retainedCopy } from '../../base/scratch.ts'
@@ -22,7 +23,7 @@ export const KEYSPACE: Declarations = {
     spec: [-2, READS_ALL, 'readonly filtered'],
     help: ['cursor [MATCH pattern] [COUNT count] [TYPE type]', 'Iterates over the keys.'],
     run: (context) => {
-      const { cursor, keys } = findKeys(context, scanOptions(context))
+      const { cursor, keys } = findKeys(context, scanOptions(context, context.keyspace.format))
       context.out.array(2)
       context.out.text(String(cursor))
       replyWithKeys(context, keys)
@@ -74,7 +75,7 @@ export const KEYSPACE: Declarations = {
 /** Visiting and deleting this many keys blocks the event loop for about 100 ms. */
 const MAX_FAST_FLUSH_KEYS = 20_000
 
-/** Cursors are below this. */
+/** The positions of a scan are below this. The Redis port adds a multiple of it to a cursor, as a tag. */
 export const CURSORS: number = 2 ** 32
 
 /** The default of the option `COUNT`. */
@@ -108,9 +109,15 @@ export interface ScanOptions {
 const ALL_KEYS: ScanOptions = { cursor: 0, count: Number.POSITIVE_INFINITY, pattern: null, type: ScanType.any }
 const TYPE_NAMES: readonly string[] = ['string', ...TYPES]
 
-/** Parses the arguments of `SCAN`, without its name. An unknown type matches no key. */
-export function scanOptions(call: Arguments): ScanOptions {
-  const cursor = call.between(0, 0, CURSORS - 1, 'ERR invalid cursor')
+/** Parses the arguments of `SCAN`, without its name. The cursor loses its tag. An unknown type matches no key. */
+export function scanOptions(call: Arguments, format: Format): ScanOptions & { readonly tag: number } {
+  const tagged = call.between(
+    0,
+    0,
+    format.hasTaggedCursors ? Number.MAX_SAFE_INTEGER : CURSORS - 1,
+    'ERR invalid cursor',
+  )
+  const [tag, cursor] = [Math.floor(tagged / CURSORS), tagged % CURSORS]
   let pattern: Uint8Array | null = null
   let count = FEW_KEYS
   let type: number = ScanType.any
@@ -125,7 +132,7 @@ export function scanOptions(call: Arguments): ScanOptions {
     } else throw new ReplyError(SYNTAX)
     if (count < 1) throw new ReplyError(SYNTAX)
   }
-  return { cursor, count: Math.min(count, MAX_PAGE_KEYS), pattern, type }
+  return { tag, cursor, count: Math.min(count, MAX_PAGE_KEYS), pattern, type }
 }
 
 /** Throws unless the arguments, without the name, are those of `FLUSHDB` or `FLUSHALL`. */
