@@ -182,7 +182,12 @@ export function onCommit(context: Context, from: number, message: Commit): void 
     }
     return
   }
-  if (message.command === CommandKind.batch && message.batch !== null) learnBatch(context, instance, message.batch)
+  if (message.command === CommandKind.batch && message.batch !== null) {
+    learnBatch(context, instance, message.batch)
+    const row = context.row(message.row)
+    row.fetchedBytes += batchBytes(message.batch)
+    row.fetchedMs = context.nowMs
+  }
   if (message.command === CommandKind.batch && !instance.known) return askFor(context, instance, from)
   const attempt = instance.attempt
   commit(context, instance, message.ballot, message.command, message.deps, LEARNED)

@@ -244,6 +244,14 @@ function blockOf(slot: number): number {
   return Math.floor(slot / SLOTS)
 }
 
+export interface AskInFlight {
+  readonly first: number
+  readonly last: number
+  readonly sentMs: number
+  /** Whether an earlier Ask for some of these slots was given up. */
+  readonly isRepeat: boolean
+}
+
 /** The instances of one row, and its committed prefix. */
 export class Row {
   readonly row: number
@@ -277,6 +285,13 @@ export class Row {
   askedPrefix = 0
   checkedPrefix = 0
   askDueMs = 0
+  /** The Asks in flight, oldest first. The first ends at `askedTo`. */
+  readonly asksInFlight: AskInFlight[] = []
+  /** The size of the batches that Commits have brought since the last complete response, and when the last one did. */
+  fetchedBytes = 0
+  fetchedMs = 0
+  /** The size of the last response, and its time beyond a round trip; null if that is unknown. */
+  lastResponse: { readonly bytes: number; readonly ms: number } | null = null
 
   constructor(row: number) {
     this.row = row

@@ -1,12 +1,6 @@
 import { resendAccept } from './accept.ts'
-import {
-  chargeResponse,
-  mayBeginRecovery,
-  mayRepeat,
-  mayRespondToAsk,
-  renewAllowances,
-  respondTruncated,
-} from './allowance.ts'
+import { chargeResponse, mayBeginRecovery, mayRespondToAsk, renewAllowances, respondTruncated } from './allowance.ts'
+import { ASK_COUNT, askAhead, askNext, completeAsks, responseRoom } from './ask-window.ts'
 import { askFor, requested, sendCommit } from './commit.ts'
 import type { Context } from './context.ts'
 import type { Instance, Row } from './instance.ts'
@@ -23,12 +17,6 @@ import { resendValidate, resendWaiting } from './validate.ts'
  * whose recovery waits does not count, because it may wait for a later one (protocol.md §4).
  */
 export const OPEN_PER_ROW = 256
-
-/** The maximum number of slots in one Ask. */
-const ASK_COUNT = 256
-
-/** The maximum bytes of batches in the response to one Ask. The next Ask continues where it ended. */
-const ASK_RESPONSE_BYTES = 1 << 20
 
 /** Missing large batches are requested for this many of the first open slots of a row, one in each check. */
 const FETCH_WINDOW = 8
@@ -245,6 +233,7 @@ export function askForLost(context: Context, committed: readonly number[]): void
 
 /** Requests the commits that a row lacks from a peer that is ahead, when that is due. */
 function askForMissing(context: Context, row: Row): void {
+  if (row.askedTo > 0 && row.committedPrefix >= row.askedTo) completeAsks(context, row)
   const due = row.askDueMs > 0 && context.nowMs >= row.askDueMs
   // A response may stop at its size limit. Once the row no longer advances, the entire response has arrived.
   const hasStalled = row.committedPrefix === row.checkedPrefix && row.committedPrefix > row.askedPrefix
@@ -255,15 +244,16 @@ function askForMissing(context: Context, row: Row): void {
   if (peer === context.id) {
     row.askDueMs = 0
     row.askedTo = 0
+    row.asksInFlight.length = 0
     return
   }
-  const committed = context.peers.of(peer).committed[row.row] as number
   // A large batch that is on its way, or that `fetchLarge` requests, would be sent twice.
   const first = row.find(row.committedPrefix + 1)
   const isFetched = first !== undefined && first.tries === 0 && sourceOfLarge(context, first) !== null
   const waits = row.askDueMs === 0 || isFetched || context.peers.isTransferring(row.row, row.committedPrefix + 1)
   if (waits) row.askDueMs = context.nowMs + context.timing.askMs
-  else if (progressed || due) askForNext(context, row, peer, committed)
+  else if (progressed || due) askNext(context, row, peer)
+  else askAhead(context, row)
 }
 
 /**
@@ -279,24 +269,10 @@ function furthest(context: Context, row: Row, silent: number): number {
   return best?.id ?? context.id
 }
 
-function askForNext(context: Context, row: Row, peer: number, committed: number): void {
-  const slot = row.committedPrefix + 1
-  const count = Math.min(ASK_COUNT, committed - row.committedPrefix)
-  row.askedTo = slot + count - 1
-  row.asks = row.committedPrefix === row.askedPrefix ? row.asks + 1 : 0
-  row.askedPrefix = row.committedPrefix
-  row.askedPeer = peer
-  // Asking again before the response can arrive would fill the link with duplicate responses.
-  const { askMs, maxRetryMs } = context.timing
-  const pauseMs = Math.min(askMs * 3 * 2 ** Math.min(row.asks, 16), maxRetryMs)
-  row.askDueMs = context.nowMs + pauseMs + Math.min(context.peers.of(peer).roundTripMs, maxRetryMs)
-  context.sendNow(peer, { type: MessageType.ask, epoch: context.epoch, row: row.row, slot, count })
-}
-
 export function onAsk(context: Context, from: number, message: Ask): void {
-  if (!mayRepeat(context, from)) return
   const row = context.row(message.row)
   const end = message.slot + Math.min(message.count, ASK_COUNT)
+  const maxBytes = responseRoom(context, from, message)
   let bytes = 0
   let isReported = false
   // One Truncated covers the entire range: the requester needs a checkpoint, whatever else it lacks.
@@ -304,7 +280,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
     if (!isReported) respondTruncated(context, from, message.row, slot)
     isReported = true
   }
-  for (let slot = message.slot; slot < end && bytes < ASK_RESPONSE_BYTES && mayRespondToAsk(context, from); slot++) {
+  for (let slot = message.slot; slot < end && bytes < maxBytes && mayRespondToAsk(context, from); slot++) {
     context.peers.of(from).allowance.slots--
     const instance = row.find(slot)
     if (instance === undefined) {
@@ -319,6 +295,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
       bytes += sent
     }
   }
+  if (bytes > 0) context.peers.of(from).responsesInFlight.push({ ...message, bytes, sentMs: context.nowMs })
 }
 
 export function onNack(context: Context, from: number, message: Nack): void {

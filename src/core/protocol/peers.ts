@@ -1,6 +1,6 @@
 import type { InstanceId } from '../engine/engine.ts'
 import { zeros } from './executed.ts'
-import { Refuses } from './messages.ts'
+import { type Ask, Refuses } from './messages.ts'
 import { addVote, type Votes } from './quorums.ts'
 
 /** The maximum timeout. A longer silence is not caused by a long turn, and the link times out by itself. */
@@ -104,6 +104,8 @@ export interface Peer {
   heartbeatMs: number
   /** When batches that may be duplicates were last sent to the peer, in ms. */
   repeatedMs: number
+  /** Its Asks of the last round trip: the sizes of their responses, and when these were sent, in ms. */
+  responsesInFlight: (Ask & { readonly bytes: number; readonly sentMs: number })[]
   /** See `Heartbeat.transfers`. */
   transfers: readonly InstanceId[]
   committed: readonly number[]
@@ -169,6 +171,7 @@ export class Peers {
       sentMs: 0,
       heartbeatMs: 0,
       repeatedMs: 0,
+      responsesInFlight: [],
       transfers: [],
       committed: zeros(replicas),
       executed: zeros(replicas),
