@@ -35,6 +35,9 @@ const UNTHROTTLED_FROM = 1 / 8
 const MIN_EXECUTION_MS = 10_000
 const BYTES_PER_EXECUTION_MS = 8 << 10
 
+/** See {@link CheckpointLimits.minInstances}. */
+const BYTES_PER_INSTANCE = 1 << 10
+
 /** After a long command, one slice replaces those of the turns that the command has displaced, up to this many. */
 const MAX_MERGED_SLICES = 64
 
@@ -448,9 +451,12 @@ export class Checkpointer implements TurnPart {
     const grownBytes = this.#grownBytes / this.#dueShare
     if (grownBytes >= this.#dueBytes) return true
     if (this.#executionMs - this.#point.executionMs >= this.#dueExecutionMs) return true
-    const { executor, limits } = this.#options
-    if (this.#lastBytes > limits.minBytes || grownBytes < this.#lastBytes / 2) return false
-    return executor.counts.instances - this.#point.instances >= this.#dueShare * limits.minInstances
+    const { executor, machine, limits } = this.#options
+    const instances = (executor.counts.instances - this.#point.instances) / this.#dueShare
+    if (instances < limits.minInstances) return false
+    if (this.#lastBytes <= limits.minBytes && grownBytes >= this.#lastBytes / 2) return true
+    // Any other machine pauses for its whole snapshot.
+    return machine.incremental !== undefined && instances >= this.#lastBytes / BYTES_PER_INSTANCE
   }
 
   get #dueBytes(): number {

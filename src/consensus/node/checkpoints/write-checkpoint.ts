@@ -161,8 +161,9 @@ export interface CheckpointLimits {
   /** A checkpoint is due when the journal has grown by this much, or by the size of the last one if that is larger. */
   readonly minBytes: number
   /**
-   * If the last checkpoint is at most {@link minBytes}, the next is also due after this many executed instances, once
-   * the journal has grown by half the size of the last one. Replay time then depends more on instances than bytes.
+   * The time of a replay depends more on instances than on bytes. So after this many executed instances, a checkpoint
+   * is also due once the journal has grown by half the size of the last one, if that is at most {@link minBytes}. For
+   * an `incremental` machine, one instance per KiB of the last checkpoint is enough too.
    */
   readonly minInstances: number
   /** Each checkpoint is early by a random fraction up to this, so that members take theirs at different times. */

@@ -19,7 +19,13 @@ const test = suite('the pace of a checkpoint')
 const BYTES_PER_MS = 1000
 
 /** Opens a single-member replica in virtual time; `rates` has the bytes per ms of each checkpoint that it took. */
-async function opened(minBytes: number, minInstances: number, retainedBytes = Number.POSITIVE_INFINITY, writeMs = 1) {
+async function opened(
+  minBytes: number,
+  minInstances: number,
+  retainedBytes = Number.POSITIVE_INFINITY,
+  writeMs = 1,
+  machine = new KeyValueMachine(),
+) {
   const time = new VirtualTime()
   const schedule = (written: () => void) => time.after(1, written)
   const identity = identityOf(0, 1)
@@ -28,7 +34,6 @@ async function opened(minBytes: number, minInstances: number, retainedBytes = Nu
   const info = ({ bytes, ms }: { bytes?: number; ms?: number }, message: string) => {
     if (message === 'checkpoint taken') rates.push((bytes as number) / (ms as number))
   }
-  const machine = new KeyValueMachine()
   const member = new EpochRunner({
     identity,
     startNonce: new Uint8Array(16),
@@ -122,7 +127,7 @@ test('a checkpoint is due after enough instances, if the journal is half the siz
   await close()
 })
 
-test('a large state waits until the journal reaches its size, however many instances there were', async () => {
+test('a large state waits until the journal reaches its size, if there were few instances', async () => {
   const { time, rates, until, put, close } = await opened(1_000_000, 50)
   await put(200, 'x'.repeat(10_000))
   await until(() => rates.length === 1)
@@ -135,6 +140,25 @@ test('a large state waits until the journal reaches its size, however many insta
   await until(() => rates.length === 2)
   await close()
 })
+
+for (const isIncremental of [true, false]) {
+  test(`one instance per KiB of state ${isIncremental ? 'is' : 'is not'} enough, by \`incremental\``, async () => {
+    const machine = new KeyValueMachine()
+    if (!isIncremental) Object.defineProperty(machine, 'incremental', { value: undefined })
+    const { time, rates, until, put, close } = await opened(200_000, 50, Number.POSITIVE_INFINITY, 1, machine)
+    await put(30, 'x'.repeat(10_240))
+    await until(() => rates.length === 1)
+    const counts: number[] = []
+    for (const writes of [280, 40]) {
+      for (let i = 0; i < writes; i++) await put(1, 'v', 30)
+      const { now } = time
+      await until(() => time.now > now + 1000)
+      counts.push(rates.length)
+    }
+    assert.equal(counts, [1, isIncremental ? 2 : 1])
+    await close()
+  })
+}
 
 /** Rewrites 6 MB in reverse order during a checkpoint on a slow disk, and returns the most that it has retained. */
 async function peakRetained(retainedBytes: number, whenHalfDone = (_: MemoryCheckpoints) => {}): Promise<number> {
