@@ -26,12 +26,12 @@ function mayAskAhead({ options }: Context): boolean {
 export function askNext(context: Context, row: Row, peer: number): void {
   // The responses to the later Asks may still arrive.
   const last = (row.asksInFlight[1]?.first ?? Number.POSITIVE_INFINITY) - 1
-  const isRepeat = row.asksInFlight.length > 0
-  if (isRepeat || row.askedTo === 0 || peer !== row.askedPeer) row.lastResponse = null
+  row.abandonedTo = Math.max(row.abandonedTo, row.asksInFlight.at(-1)?.last ?? 0)
+  if (row.asksInFlight.length > 0 || row.askedTo === 0 || peer !== row.askedPeer) row.lastResponse = null
   row.asksInFlight.length = row.fetchedBytes = 0
   row.askedPeer = peer
   row.asks = row.committedPrefix === row.askedPrefix ? row.asks + 1 : 0
-  send(context, row, row.committedPrefix + 1, last, isRepeat)
+  send(context, row, row.committedPrefix + 1, last)
   awaitOldest(context, row)
 }
 
@@ -62,15 +62,15 @@ export function completeAsks(context: Context, row: Row): void {
   if (newest === undefined) return
   const ms = Math.max(row.fetchedMs - newest.sentMs - context.peers.of(row.askedPeer).distanceMs, 0)
   // A repeated Ask may have been completed by the response to the earlier one.
-  const isMeasured = !newest.isRepeat && newest.last - newest.first + 1 === ASK_COUNT
+  const isMeasured = newest.first > row.abandonedTo && newest.last - newest.first + 1 === ASK_COUNT
   row.lastResponse = isMeasured ? { bytes: row.fetchedBytes / count, ms } : null
   row.fetchedBytes = 0
   if (row.asksInFlight.length > 0) awaitOldest(context, row)
 }
 
-function send(context: Context, row: Row, first: number, maxLast = Number.POSITIVE_INFINITY, isRepeat = false): void {
+function send(context: Context, row: Row, first: number, maxLast = Number.POSITIVE_INFINITY): void {
   const last = Math.min(first + ASK_COUNT - 1, context.peers.of(row.askedPeer).committed[row.row] as number, maxLast)
-  row.asksInFlight.push({ first, last, sentMs: context.nowMs, isRepeat })
+  row.asksInFlight.push({ first, last, sentMs: context.nowMs })
   const { epoch } = context
   context.sendNow(row.askedPeer, { type: MessageType.ask, epoch, row: row.row, slot: first, count: last - first + 1 })
 }
@@ -98,5 +98,7 @@ export function responseRoom(context: Context, from: number, { row, slot, count 
     return mayRepeat(context, from) ? RESPONSE_BYTES : 0
   const overlaps = inFlight.some((other) => other.row === row && other.slot + other.count > slot)
   if ((overlaps || peer.roundTripMs > 2 * peer.distanceMs) && !mayRepeat(context, from)) return 0
+  // The only Ask of a row would have to wait for its timeout.
+  if (!inFlight.some((other) => other.row === row)) return RESPONSE_BYTES
   return inFlight.reduce((room, { bytes }) => room - bytes, RESPONSE_BYTES)
 }

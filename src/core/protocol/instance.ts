@@ -248,8 +248,6 @@ export interface AskInFlight {
   readonly first: number
   readonly last: number
   readonly sentMs: number
-  /** Whether an earlier Ask for some of these slots was given up. */
-  readonly isRepeat: boolean
 }
 
 /** The instances of one row, and its committed prefix. */
@@ -287,6 +285,8 @@ export class Row {
   askDueMs = 0
   /** The Asks in flight, oldest first. The first ends at `askedTo`. */
   readonly asksInFlight: AskInFlight[] = []
+  /** The last slot of any Ask that was given up, whose response may still arrive. */
+  abandonedTo = 0
   /** The size of the batches that Commits have brought since the last complete response, and when the last one did. */
   fetchedBytes = 0
   fetchedMs = 0

@@ -181,7 +181,7 @@ export class CatchUp implements TurnPart {
 
   /** Removes what an interrupted transfer has left. An installed checkpoint stays until the state is on disk. */
   caughtUp(): void {
-    if (this.#installed === 0 && !this.#fetcher.active) this.#options.store.discardReceived()
+    if (this.#installed === 0 && !this.#fetcher.active && !this.#overtaken) this.#options.store.discardReceived()
   }
 
   /** The peers are in a later epoch: stops fetching checkpoints of this one. */

@@ -135,6 +135,8 @@ export class Checkpointer implements TurnPart {
   /** The first value with a batch that some member has not executed. */
   #owedFrom = Number.POSITIVE_INFINITY
   #retryMs = 0
+  /** When the last checkpoint will have been over for as long as it took. The count per KiB waits for that. */
+  #restedMs = 0
   #noSpaceReportMs = 0
   /** A checkpoint may be due or is in progress, so turns must call this part. */
   hasWork = true
@@ -456,7 +458,9 @@ export class Checkpointer implements TurnPart {
     if (instances < limits.minInstances) return false
     if (this.#lastBytes <= limits.minBytes && grownBytes >= this.#lastBytes / 2) return true
     // Any other machine pauses for its whole snapshot.
-    return machine.incremental !== undefined && instances >= this.#lastBytes / BYTES_PER_INSTANCE
+    return (
+      machine.incremental !== undefined && nowMs >= this.#restedMs && instances >= this.#lastBytes / BYTES_PER_INSTANCE
+    )
   }
 
   get #dueBytes(): number {
@@ -533,6 +537,7 @@ export class Checkpointer implements TurnPart {
     const nowMs = clock.now()
     const { number, writer, sinceMs } = writing
     this.#taken++
+    this.#restedMs = 2 * nowMs - sinceMs
     this.#number = number
     this.#lacksState = false
     this.#lastBytes = writer.bytes

@@ -38,7 +38,11 @@ for (const format of [14, 15]) {
         const keys = await site.cost(() => client.call('keys', '*'))
         assert.is((keys.result as string[]).length, 10_000)
         assert.ok(keys.roundTrips < 1.3, `${keys.roundTrips}`)
-        assert.is((await client.call('scan', `${TAG + 1}`)) instanceof Failure, format < 15)
+        assert.instance(await client.call('scan', `${TAG + 1}`), Array)
+        assert.is(
+          (await client.call('eval', `return redis.call('scan', '${TAG + 1}')`, '0')) instanceof Failure,
+          format < 15,
+        )
       },
       { format },
     ))
