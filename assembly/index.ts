@@ -1,14 +1,29 @@
-// The exports of the WebAssembly engine, one for each method in src/core/engine/engine.ts. Numbers that may exceed
-// 32 bits are f64. The caller writes larger arguments into areas whose addresses it gets from here.
-// src/core/engine/wasm.ts checks the ranges.
+// The exports of the WebAssembly engine, one for each method in src/core/engine/engine.ts. docs/engine-abi.md specifies
+// them. Numbers that may exceed 32 bits are f64. The caller writes larger arguments into areas whose addresses it gets
+// from here. A negative result is a code of checks.ts, and the call has then had no effect.
 
 import { blockerRow, blockerSlot, findBlocker } from './blocker'
+import {
+  ALREADY_KNOWN,
+  checkFootprint,
+  checkInstance,
+  checkVector,
+  INVALID_ROW,
+  INVALID_SIZE,
+  isOpen,
+  MAX_ROWS,
+  MAX_WORDS,
+  NOT_EXECUTED,
+  UNKNOWN_PAYLOAD,
+  WRONG_ORDER,
+} from './checks'
 import {
   addInstance,
   COMMITTED,
   COVERS,
   EXECUTED,
   findInstance,
+  hasInstances,
   Instance,
   KNOWN,
   LEADS,
@@ -36,11 +51,19 @@ let committedCount: u32 = 0
 /** Committed since the last call of execute. */
 const fresh = changetype<Stack>(memory.data(12, 4))
 
+/** It changes only if a host that was written for an earlier version could go wrong. */
+export function abiVersion(): u32 {
+  return 1
+}
+
 /** Call this once, before everything else. The seed is 64 random bits for the hash tables. */
-export function open(rows: u32, seedLo: u32, seedHi: u32): void {
+export function open(rows: u32, seedLo: u32, seedHi: u32): i32 {
+  if (replicas) return WRONG_ORDER
+  if (!rows || rows > MAX_ROWS) return INVALID_ROW
   seedHash(seedLo, seedHi)
   openInstances(rows)
   openKeys()
+  return 0
 }
 
 /** The area for vectors, in both directions: one f64 per row. */
@@ -48,10 +71,11 @@ export function vectorArea(): usize {
   return vector
 }
 
-/** The area for a footprint of `words` words. */
+/** The area for a footprint of `words` words; 0 if the call is refused. */
 export function footprintArea(words: u32): usize {
+  if (!isOpen() || !words || words > MAX_WORDS) return 0
   if (words > inputWords) {
-    const size = max<u32>(1024, words + (words >> 1))
+    const size = min(max<u32>(1024, words + (words >> 1)), MAX_WORDS)
     input = exchangeScratch(input, <usize>inputWords << 2, <usize>size << 2)
     inputWords = size
   }
@@ -59,17 +83,24 @@ export function footprintArea(words: u32): usize {
 }
 
 /** Takes the footprint from its area, puts the result into the vector's area. */
-export function dependencies(row: u32, slot: f64, words: u32): void {
+export function dependencies(row: u32, slot: f64, words: u32): i32 {
+  const error = checkInstance(row, slot) || checkFootprint(input, inputWords, words)
+  if (error) return error
   enterPayload(row, slot, input, words >> 1, vector)
   store<f64>(vector + (row << 3), slot - 1)
+  return 0
 }
 
-export function enter(row: u32, slot: f64, words: u32): void {
-  enterPayload(row, slot, input, words >> 1, 0)
+export function enter(row: u32, slot: f64, words: u32): i32 {
+  const error = checkInstance(row, slot) || checkFootprint(input, inputWords, words)
+  if (!error) enterPayload(row, slot, input, words >> 1, 0)
+  return error
 }
 
 /** Takes the footprint and the vector from their areas. Returns how many pairs (row, slot) the output holds. */
-export function conflicts(words: u32): u32 {
+export function conflicts(words: u32): i32 {
+  const error = checkVector(vector) || checkFootprint(input, inputWords, words)
+  if (error) return error
   findConflicts(input, words >> 1, vector)
   const count = found.length
   let at = outputArea(count << 1)
@@ -81,46 +112,54 @@ export function conflicts(words: u32): u32 {
 }
 
 /** Puts the result into the vector's area. */
-export function writers(lo: u32, hi: u32): void {
+export function writers(lo: u32, hi: u32): i32 {
+  if (!isOpen()) return WRONG_ORDER
   findWriters(lo, hi, vector)
+  return 0
 }
 
 /**
  * Takes two words for each of the `keys` from the footprint's area, and the vector from its area. Returns how many
  * triples (key, row, slot) the output holds.
  */
-export function writersBeyond(keys: u32): u32 {
+export function writersBeyond(keys: u32): i32 {
+  const error = checkVector(vector) || (keys > inputWords >> 1 ? INVALID_SIZE : 0)
+  if (error) return error
   const start = outputArea(3 * replicas * keys)
   return <u32>((findWritersBeyond(input, keys, vector, start) - start) / 24)
 }
 
-/** Takes the dependencies from the vector's area. Returns false, without effect, if the payload is not known. */
-export function commit(row: u32, slot: f64): bool {
-  if (slot <= rowAt(row).floor) return true
+/** Takes the dependencies from the vector's area. */
+export function commit(row: u32, slot: f64): i32 {
+  const error = checkInstance(row, slot) || checkVector(vector)
+  if (error || slot <= rowAt(row).floor) return error
   const x = changetype<Instance>(findInstance(row, slot))
-  if (changetype<usize>(x) && x.flags & COMMITTED) return true
-  if (!changetype<usize>(x) || !(x.flags & KNOWN)) return false
+  if (changetype<usize>(x) && x.flags & COMMITTED) return 0
+  if (!changetype<usize>(x) || !(x.flags & KNOWN)) return UNKNOWN_PAYLOAD
   setDependencies(x, vector)
   x.flags |= load<f64>(vector + (row << 3)) == slot - 1 ? COMMITTED | COVERS : COMMITTED
   fresh.push(changetype<usize>(x))
   committedCount += 1
-  return true
+  return 0
 }
 
-export function commitNoop(row: u32, slot: f64): void {
-  if (slot <= rowAt(row).floor) return
+export function commitNoop(row: u32, slot: f64): i32 {
+  const error = checkInstance(row, slot)
+  if (error || slot <= rowAt(row).floor) return error
   const record = findInstance(row, slot)
   const x = record ? changetype<Instance>(record) : addInstance(row, slot)
-  if (x.flags & COMMITTED) return
+  if (x.flags & COMMITTED) return 0
   x.flags |= COMMITTED | NOOP
   if (x.flags & KNOWN) endEdges(x)
   else advanceKnown(row)
   fresh.push(changetype<usize>(x))
   committedCount += 1
+  return 0
 }
 
 /** Returns how many numbers the output holds. */
-export function execute(): u32 {
+export function execute(): i32 {
+  if (!isOpen()) return WRONG_ORDER
   for (let i: u32 = 0; i < fresh.length; ++i) {
     const x = changetype<Instance>(fresh.get(i))
     wakeWaiters(x)
@@ -183,6 +222,8 @@ function putId(at: usize, row: u32, slot: f64): void {
  * finding it takes more than `maxWork`.
  */
 export function blockedSlot(row: u32, slot: f64, maxWork: u32): f64 {
+  const error = checkInstance(row, slot)
+  if (error) return error
   const x = changetype<Instance>(findInstance(row, slot))
   if (!changetype<usize>(x) || (x.flags & (COMMITTED | NOOP | EXECUTED)) != COMMITTED) return 0
   findBlocker(x, maxWork)
@@ -198,10 +239,12 @@ export function pending(): u32 {
   return committedCount
 }
 
-/** Takes the floor from the vector's area. Returns false, without effect, if something up to it has not executed. */
-export function truncate(): bool {
+/** Takes the floor from the vector's area. */
+export function truncate(): i32 {
+  const error = checkVector(vector)
+  if (error) return error
   for (let row: u32 = 0; row < replicas; ++row) {
-    if (load<f64>(vector + (row << 3)) > rowAt(row).executed) return false
+    if (load<f64>(vector + (row << 3)) > rowAt(row).executed) return NOT_EXECUTED
   }
   for (let row: u32 = 0; row < replicas; ++row) {
     const state = rowAt(row)
@@ -210,30 +253,34 @@ export function truncate(): bool {
       truncateInstance(changetype<Instance>(findInstance(row, state.floor)))
     }
   }
-  return true
+  return 0
 }
 
-/** Starts the rows after the vector in the vector area. Call this once, before any instance is added. */
-export function begin(): void {
+/** Starts the rows after the vector in the vector area. Call this before any instance is added. */
+export function begin(): i32 {
+  const error = hasInstances ? WRONG_ORDER : checkVector(vector)
+  if (error) return error
   for (let row: u32 = 0; row < replicas; ++row) startRow(row, load<f64>(vector + (row << 3)))
+  return 0
 }
 
-/**
- * Reads the footprint from its area, unless `words` is 0. Returns false, without effect, if the instance is known or
- * truncated.
- */
-export function enterExecuted(row: u32, slot: f64, words: u32): bool {
-  if (slot <= rowAt(row).floor || findInstance(row, slot)) return false
+/** Reads the footprint from its area, unless `words` is 0. */
+export function enterExecuted(row: u32, slot: f64, words: u32): i32 {
+  const error = checkInstance(row, slot) || (words ? checkFootprint(input, inputWords, words) : 0)
+  if (error) return error
+  if (slot <= rowAt(row).floor || findInstance(row, slot)) return ALREADY_KNOWN
   const x = addInstance(row, slot)
   x.flags = words ? COMMITTED | EXECUTED : COMMITTED | EXECUTED | NOOP
   if (words) enterPayload(row, slot, input, words >> 1, 0)
   else advanceKnown(row)
   advanceExecuted(row)
-  return true
+  return 0
 }
 
 /** Puts the footprint of an indexed instance into its area; returns its words, 0 if there is none. */
-export function footprint(row: u32, slot: f64): u32 {
+export function footprint(row: u32, slot: f64): i32 {
+  const error = checkInstance(row, slot)
+  if (error) return error
   const x = changetype<Instance>(findInstance(row, slot))
   if (!changetype<usize>(x) || !(x.flags & KNOWN)) return 0
   const words = 1 + (x.details.keyCount << 1)

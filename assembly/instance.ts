@@ -174,6 +174,9 @@ const lastLines = memory.data(4 * 16, 4)
 const VECTOR: usize = (offsetof<Details>() + 7) & ~7
 let detailBytes: usize = 0
 
+/** Whether an instance was ever added. */
+export let hasInstances: bool = false
+
 export function openInstances(count: u32): void {
   replicas = count
   detailBytes = VECTOR + (<usize>count << 3)
@@ -258,6 +261,7 @@ function findPage(row: u32, number: u64): usize {
 
 /** Returns the lines of the new page. */
 function addPage(row: u32, number: u64): usize {
+  hasInstances = true
   const page = changetype<Page>(freePages.length ? freePages.pop() : reservePage())
   page.lo = <u32>number
   page.hi = highLane(row, number)

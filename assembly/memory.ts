@@ -2,9 +2,18 @@
 // size, so a sliding window of instances takes no new memory. Free blocks are kept on one stack per size rather than in
 // a linked list through the blocks, because walking such a list would take a cache miss at every step.
 
-/** Throws in the host. The call never returns, and the engine must not be used again. */
+/** Lets the host raise an error of its own. */
 @external('host', 'outOfMemory')
-declare function outOfMemory(): void
+declare function reportOutOfMemory(): void
+
+/** Whether a call has ended halfway for lack of memory, so that all later ones must be refused. */
+export let isExhausted: bool = false
+
+function outOfMemory(): void {
+  isExhausted = true
+  reportOutOfMemory()
+  unreachable()
+}
 
 /** Bytes in live blocks. */
 export let liveBytes: f64 = 0

@@ -5,7 +5,7 @@
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { hashOf } from './hash.mjs'
@@ -80,6 +80,7 @@ async function buildCode(folder) {
   writeFileSync(join(folder, 'pages/playground.html'), playground)
   const [, base64] = /engineWasm: string =\s+'(.+)'/.exec(readFileSync(engine, 'utf8'))
   writeFileSync(join(folder, 'engine.wasm'), Buffer.from(base64, 'base64'))
+  cpSync(join(root, 'src/core/engine/generated/engine-vectors.json'), join(folder, 'engine-vectors.json'))
 }
 
 async function buildDeclarations(folder) {

@@ -17,7 +17,12 @@ const SUBSETS = [
   {
     name: 'epaxos-core',
     description: 'Leaderless consensus (Egalitarian Paxos) without I/O, and its WebAssembly ordering engine',
-    exports: { '.': './core', './engine': './engine', './engine.wasm': './engine.wasm' },
+    exports: {
+      '.': './core',
+      './engine': './engine',
+      './engine.wasm': './engine.wasm',
+      './engine-vectors.json': './engine-vectors.json',
+    },
     dependencies: [],
   },
   {
@@ -51,7 +56,7 @@ for (const subset of SUBSETS) {
 function manifestOf({ name, description, exports, dependencies }) {
   const { version, license, type, engines } = whole
   const entries = Object.entries(exports).map(([entryPoint, original]) => [entryPoint, whole.exports[original]])
-  const [[, main], ...subpaths] = entries
+  const [[, main], ...subpaths] = entries.filter(([, { types }]) => types !== undefined)
   return {
     name,
     version,

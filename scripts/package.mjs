@@ -21,7 +21,7 @@ try {
   // CommonJS modules load this package with `import()`.
   const rules = ['--ignore-rules', 'cjs-resolves-to-esm']
   // What an import of WebAssembly yields depends on the runtime, so the package declares no type for it.
-  rules.push('--exclude-entrypoints', 'engine.wasm')
+  rules.push('--exclude-entrypoints', 'engine.wasm', 'engine-vectors.json')
   run(process.execPath, join(modules, '@arethetypeswrong/cli/dist/index.js'), tarball, '--format', 'ascii', ...rules)
   run('tar', '-xzf', tarball, '-C', place)
   const readme = join(place, 'package/README.md')

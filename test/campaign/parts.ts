@@ -160,6 +160,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/runtimes/'])],
   },
   {
+    name: 'go',
+    summary: 'the binding of examples/go on wazero, and mutants of the engine against its test vectors',
+    steps: [tests(['--tiers', 'campaign', 'test/core/engine/'])],
+  },
+  {
     name: 'lua',
     summary: 'the build of Lua from source, which must give the committed bytes',
     steps: [tests(['--tiers', 'campaign', 'scripting/lua/build'])],

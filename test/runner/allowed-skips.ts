@@ -4,8 +4,8 @@ import { NODE_VERSION } from '../support/nodes.ts'
 const ALLOWED = [
   {
     requirement: 'uWebSockets.js',
-    applies: NODE_VERSION !== 20,
-    reason: 'on Debian 12 it loads only on Node 20, where the gate runs these tests',
+    applies: NODE_VERSION !== 20 && process.env.EPAXOS_ONLY_UWS !== '1',
+    reason: 'on Debian 12 it loads only on Node 20, and with a newer glibc; the gate runs these tests there',
   },
   {
     requirement: 'Linux',

@@ -34,6 +34,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   Linux: () => process.platform === 'linux',
   'four cores': () => availableParallelism() >= 4,
   'removal of open files': () => process.platform !== 'win32',
+  wazero: () => existsSync(join(import.meta.dirname, '../../.ci/go/usr/share/gocode')),
   Wine: () => existsSync(join(import.meta.dirname, '../../.ci/wine/installed')),
   // The tests of test/deploy change an engine, so they never use the one that the environment happens to select.
   TEST_DOCKER_HOST: () => Boolean(process.env.TEST_DOCKER_HOST),

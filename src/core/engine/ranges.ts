@@ -1,5 +1,5 @@
 import type { Vector } from './engine.ts'
-import { type Footprint, isFootprint } from './footprint.ts'
+import { type Footprint, isFootprint, MAX_FOOTPRINT_KEYS } from './footprint.ts'
 
 export const MAX_REPLICAS = 16
 
@@ -41,4 +41,7 @@ export function checkKey(lo: number, hi: number): void {
 
 export function checkKeys(keys: Uint32Array): void {
   if (keys.length % 2 !== 0) throw new RangeError(`invalid key hashes: length must be even, got ${keys.length}`)
+  if (keys.length > 2 * MAX_FOOTPRINT_KEYS) {
+    throw new RangeError(`invalid key hashes: must be at most ${MAX_FOOTPRINT_KEYS}, got ${keys.length / 2}`)
+  }
 }

@@ -3,27 +3,28 @@ import { BLOCKER_WORK, byInstance, type Engine, type InstanceId, type Vector } f
 import type { Footprint } from './footprint.ts'
 import { checkFootprint, checkInstance, checkKey, checkKeys, checkReplicas, checkVector } from './ranges.ts'
 
-/** What assembly/index.ts exports. */
+/** What assembly/index.ts exports (docs/engine-abi.md). A negative result is the code of a refusal. */
 export interface EngineExports {
   readonly memory: WebAssembly.Memory
   readonly liveBytes: WebAssembly.Global
-  open(replicas: number, seedLo: number, seedHi: number): void
+  abiVersion(): number
+  open(replicas: number, seedLo: number, seedHi: number): number
   vectorArea(): number
   footprintArea(words: number): number
   outputAddress(): number
-  dependencies(row: number, slot: number, words: number): void
-  enter(row: number, slot: number, words: number): void
+  dependencies(row: number, slot: number, words: number): number
+  enter(row: number, slot: number, words: number): number
   conflicts(words: number): number
-  writers(lo: number, hi: number): void
+  writers(lo: number, hi: number): number
   writersBeyond(keys: number): number
   commit(row: number, slot: number): number
-  commitNoop(row: number, slot: number): void
+  commitNoop(row: number, slot: number): number
   execute(): number
   blockedSlot(row: number, slot: number, maxWork: number): number
   blockedRow(): number
   pending(): number
   truncate(): number
-  begin(): void
+  begin(): number
   enterExecuted(row: number, slot: number, words: number): number
   footprint(row: number, slot: number): number
 }
@@ -43,6 +44,17 @@ export function noMemory(why: string, options?: ErrorOptions): EpaxosError {
     `failed to allocate memory for the WebAssembly engine (the reference engine reserves none): ${why}`,
     options,
   )
+}
+
+/** This class checks all ranges and keeps the order of calls, so the module has this code for one reason only. */
+const WRONG_ORDER = -1
+
+function exhausted(): EpaxosError {
+  return noMemory('an earlier call ran out of memory')
+}
+
+function refusal(code: number, message: string): Error {
+  return code === WRONG_ORDER ? exhausted() : new RangeError(message)
 }
 
 const NOTHING = new Float64Array(0)
@@ -90,14 +102,14 @@ export class WasmEngine implements Engine {
   dependencies(row: number, slot: number, footprint: Footprint): Vector {
     checkInstance(this.replicas, row, slot)
     this.#writeFootprint(footprint)
-    this.#wasm.dependencies(row, slot, footprint.length)
+    if (this.#wasm.dependencies(row, slot, footprint.length) < 0) throw exhausted()
     return this.#readVector()
   }
 
   enter(row: number, slot: number, footprint: Footprint): void {
     checkInstance(this.replicas, row, slot)
     this.#writeFootprint(footprint)
-    this.#wasm.enter(row, slot, footprint.length)
+    if (this.#wasm.enter(row, slot, footprint.length) < 0) throw exhausted()
   }
 
   conflicts(row: number, slot: number, footprint: Footprint, beyond: Vector): InstanceId[] {
@@ -106,6 +118,7 @@ export class WasmEngine implements Engine {
     this.#writeFootprint(footprint)
     this.#writeVector(beyond)
     const count = this.#wasm.conflicts(footprint.length)
+    if (count < 0) throw exhausted()
     if (this.#numbers.length === 0) this.#refresh()
     const found: InstanceId[] = []
     let at = this.#wasm.outputAddress() >>> 3
@@ -118,7 +131,7 @@ export class WasmEngine implements Engine {
 
   writers(lo: number, hi: number): Vector {
     checkKey(lo, hi)
-    this.#wasm.writers(lo, hi)
+    if (this.#wasm.writers(lo, hi) < 0) throw exhausted()
     return this.#readVector()
   }
 
@@ -128,6 +141,7 @@ export class WasmEngine implements Engine {
     this.#writeWords(keys)
     this.#writeVector(beyond)
     const triples = this.#wasm.writersBeyond(keys.length >>> 1)
+    if (triples < 0) throw exhausted()
     if (triples === 0) return NOTHING
     return new Float64Array(this.#wasm.memory.buffer, this.#wasm.outputAddress() >>> 0, 3 * triples)
   }
@@ -135,17 +149,18 @@ export class WasmEngine implements Engine {
   commit(row: number, slot: number, deps: Vector | null): void {
     checkInstance(this.replicas, row, slot)
     if (deps === null) {
-      this.#wasm.commitNoop(row, slot)
+      if (this.#wasm.commitNoop(row, slot) < 0) throw exhausted()
       return
     }
     checkVector(this.replicas, deps)
     this.#writeVector(deps)
-    if (!this.#wasm.commit(row, slot))
-      throw new RangeError(`cannot commit instance ${row}.${slot}: its payload is unknown`)
+    const code = this.#wasm.commit(row, slot)
+    if (code < 0) throw refusal(code, `cannot commit instance ${row}.${slot}: its payload is unknown`)
   }
 
   execute(): Float64Array {
     const count = this.#wasm.execute()
+    if (count < 0) throw exhausted()
     if (count === 0) return NOTHING
     const at = this.#wasm.outputAddress() >>> 0
     // Creating a view takes longer than executing an instance.
@@ -158,6 +173,7 @@ export class WasmEngine implements Engine {
   blocker(row: number, slot: number, maxWork = BLOCKER_WORK): InstanceId | null {
     checkInstance(this.replicas, row, slot)
     const blocked = this.#wasm.blockedSlot(row, slot, maxWork)
+    if (blocked < 0) throw exhausted()
     return blocked === 0 ? null : { row: this.#wasm.blockedRow(), slot: blocked }
   }
 
@@ -168,7 +184,8 @@ export class WasmEngine implements Engine {
   truncate(floor: Vector): void {
     checkVector(this.replicas, floor)
     this.#writeVector(floor)
-    if (!this.#wasm.truncate()) throw new RangeError(`cannot truncate to [${floor}]: not all instances have executed`)
+    const code = this.#wasm.truncate()
+    if (code < 0) throw refusal(code, `cannot truncate to [${floor}]: not all instances have executed`)
   }
 
   restart(floor: Vector): void {
@@ -181,14 +198,14 @@ export class WasmEngine implements Engine {
   enterExecuted(row: number, slot: number, footprint: Footprint | null): void {
     checkInstance(this.replicas, row, slot)
     if (footprint !== null) this.#writeFootprint(footprint)
-    if (!this.#wasm.enterExecuted(row, slot, footprint?.length ?? 0)) {
-      throw new RangeError(`instance ${row}.${slot} is already known`)
-    }
+    const code = this.#wasm.enterExecuted(row, slot, footprint?.length ?? 0)
+    if (code < 0) throw refusal(code, `instance ${row}.${slot} is already known`)
   }
 
   footprint(row: number, slot: number): Footprint | null {
     checkInstance(this.replicas, row, slot)
-    const words = this.#wasm.footprint(row, slot) >>> 0
+    const words = this.#wasm.footprint(row, slot)
+    if (words < 0) throw exhausted()
     if (words === 0) return null
     const at = this.#areaOf(words)
     return this.#words.slice(at, at + words)
@@ -214,6 +231,7 @@ export class WasmEngine implements Engine {
   #areaOf(words: number): number {
     if (words > this.#inputWords) {
       this.#inputAt = this.#wasm.footprintArea(words) >>> 2
+      if (this.#inputAt === 0) throw exhausted()
       this.#inputWords = words
     }
     if (this.#numbers.length === 0) this.#refresh()
