@@ -29,6 +29,12 @@ const TAKE_OVER_MS = 100
 /** The interval between checks for descriptor exhaustion. The library spins until it is detected. */
 const DESCRIPTOR_CHECK_MS = 500
 
+/**
+ * Newer binaries give this reason for an ordinary close by the peer. Its code is 1006, like that of a violation of the
+ * protocol, so only the wording tells them apart.
+ */
+const FIN_REASON = 'Received TCP FIN before WebSocket close frame'
+
 /** The real `listen`; the declarations lack this form. */
 type Listen = (host: string, port: number, options: number, done: (socket: us_listen_socket | false) => void) => void
 
@@ -255,6 +261,6 @@ export class UwsServer implements LinkServer {
     link.socket = null
     link.events = null
     this.#unauthenticated.delete(link)
-    events?.closed(reason)
+    events?.closed(reason === FIN_REASON ? '' : reason)
   }
 }

@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { connect } from 'node:net'
+import { connect, type Socket } from 'node:net'
 import * as assert from 'uvu/assert'
 import { descriptorsForUnauthenticated } from '../../../src/consensus/system/limits.ts'
 import type { Schedule } from '../../../src/consensus/transport/backoff.ts'
@@ -324,6 +324,19 @@ for (const [who, begin] of flooding) {
       },
       () => () => {},
     ))
+}
+
+for (const how of ['end', 'resetAndDestroy'] as const) {
+  test(`a linked peer that leaves by ${how}() of its socket is not reported as a drop`, () =>
+    withVictim(async ({ port, seen }) => {
+      const { socket } = await new RawPeer(port).greet(friend, 0, secret)
+      ;(socket as unknown as { _socket: Socket })._socket[how]()
+      await once(socket, 'close')
+      // The server handles the close before it admits the next link.
+      const next = await new RawPeer(port).greet(claimOf(2, 3), 0, secret)
+      assert.equal(seen.drops, [])
+      next.socket.terminate()
+    }))
 }
 
 test('a peer that leaves while it is being admitted changes nothing', () =>
