@@ -8,6 +8,7 @@ import type { Connection } from '../../src/client/connection.ts'
 import { GroupReader } from '../../src/consensus/execution/group-reader.ts'
 import { LATEST_FORMAT } from '../../src/store/base/format.ts'
 import { checkCommand } from '../../src/store/commands/operations.ts'
+import { LiveCluster } from '../live/cluster.ts'
 import { killAllCli, runCli, withFolder } from '../support/cli.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { until } from '../support/until.ts'
@@ -25,7 +26,7 @@ async function measure(folder: string, ...args: string[]): Promise<BenchResult> 
 
 test('measures a cluster of its own, with and without sessions, and leaves nothing behind', () =>
   withFolder(async (folder) => {
-    const few = await measure(folder, '--outstanding', '1', '--no-sessions')
+    const few = await measure(folder, '--outstanding', '1', '--no-sessions', '--journal', 'lmdb')
     assert.is(few.sessions, false)
     assert.is(few.durability, 'fsync')
     const many = await measure(folder, '--outstanding', '100', '--durability', 'memory', '--conflicts', '100')
@@ -62,6 +63,32 @@ test('the rate is independent of responses, and latency counts from when a comma
     assert.ok(paced.commands > 0 && paced.commandsPerSecond < 2 * 3 * 200, `${paced.commandsPerSecond}`)
     const { p50, p90, p99, p999, p9999, max } = paced.latencyMs
     assert.ok(p50 <= p90 && p90 <= p99 && p99 <= p999 && p999 <= p9999 && p9999 <= max)
+  }))
+
+test('runs beside different members share no keys, announce them, and --clean deletes only those', () =>
+  LiveCluster.use({}, async (cluster) => {
+    const bench = (id: number, ...args: string[]) => runCli(['bench', '--url', cluster.url(id), '--json', ...args])
+    const flags = ['--warmup', '0', '--seconds', '2.5', '--outstanding', '200']
+    for (const [id, { stdout, stderr }] of (
+      await Promise.all(cluster.ids.map((id) => bench(id, ...flags)))
+    ).entries()) {
+      const { slow, commands, members, timeline } = JSON.parse(stdout) as BenchResult
+      assert.is(slow, 0)
+      assert.match(stderr, /^note: this overwrites .* They stay/)
+      assert.equal([members.length, members[0]?.id, members[0]?.commands], [1, id, commands])
+      assert.equal(
+        timeline.map(({ second }) => second),
+        [1, 2, 3],
+      )
+      assert.is(
+        timeline.reduce((sum, one) => sum + one.commands, 0),
+        commands,
+      )
+    }
+    await bench(0, '--conflicts', '100', '--warmup', '0', '--seconds', '0.2')
+    await fetch(`${cluster.url(0)}/kv/ownkkkkk`, { method: 'PUT', body: 'stays' })
+    assert.is((await bench(1, '--clean')).code, 0)
+    assert.equal(((await (await fetch(`${cluster.url(2)}/keys`)).json()) as { keys: string[] }).keys, ['ownkkkkk'])
   }))
 
 test('a paced lane keeps sending without responses, and counts its own delay as latency', async () => {

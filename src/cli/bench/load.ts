@@ -4,7 +4,7 @@ import type { Connection, ConnectionResponse } from '../../client/connection.ts'
 import type { Consistency } from '../../consensus/codec/client-messages.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { readU32 } from '../../core/base/bytes.ts'
-import { getCommand, ITEM_HEADER_BYTES, putCommand } from '../../store/encoding/commands.ts'
+import { deleteCommand, getCommand, ITEM_HEADER_BYTES, putCommand } from '../../store/encoding/commands.ts'
 
 /** Size limit of a group, chosen so that a replica accepts many concurrent groups from one client. */
 const MAX_GROUP_BYTES = 1 << 20
@@ -130,6 +130,10 @@ export class Latencies {
     for (let left = count; left > 0; left--) this.#histogram.record(whole)
   }
 
+  merge(other: Latencies): void {
+    this.#histogram.add(other.#histogram)
+  }
+
   clear(): void {
     this.#histogram.reset()
   }
@@ -148,8 +152,24 @@ export class Latencies {
  * Keys that should not conflict are drawn from this many over all lanes, as in other benchmarks; each lane has its own
  * keys.
  */
-const KEYS = 1_000_000
+export const KEYS = 1_000_000
 const HOT_KEY = 0xffff_ffff
+
+/** A key is its number in four bytes, little-endian, and then this byte. */
+const KEY_FILLER = 0x6b
+
+/** Yields groups that delete every key of this size that a load may have written. */
+export function* deletions(keySize: number): Iterable<Uint8Array> {
+  const key = Buffer.alloc(keySize, KEY_FILLER)
+  const count = Math.min(Math.floor(MAX_GROUP_BYTES / (keySize + 16)), 4096)
+  for (let first = 0; first <= KEYS; first += count) {
+    const commands = Array.from({ length: Math.min(count, KEYS + 1 - first) }, (_, at) => {
+      key.writeUInt32LE(first + at === KEYS ? HOT_KEY : first + at)
+      return deleteCommand(key)
+    })
+    yield encodeGroup(commands)
+  }
+}
 
 /** Field offsets in an encoded group (groups.ts). */
 const SIZE_AT = 0
@@ -192,10 +212,10 @@ export class CommandMaker {
 
   constructor(shape: LoadShape) {
     const { keySize, valueSize, lane, lanes, reads, zipf = 0, keys = KEYS } = shape
-    const key = new Uint8Array(keySize).fill(0x6b)
+    const key = new Uint8Array(keySize).fill(KEY_FILLER)
     this.#shape = shape
     this.#command = reads ? getCommand(key) : putCommand(key, new Uint8Array(valueSize).fill(0x76))
-    const own = () => ((Math.random() * (keys / lanes)) | 0) * lanes + lane
+    const own = () => ((Math.random() * Math.floor(keys / lanes)) | 0) * lanes + lane
     this.#draw = zipf > 0 ? zipfian(keys, zipf) : own
   }
 

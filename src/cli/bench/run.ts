@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { Connection } from '../../client/connection.ts'
+import { Connection, type ConnectionResponse } from '../../client/connection.ts'
 import type { Status } from '../../consensus/node/base/requests.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { caFor, type Target } from '../base/http.ts'
@@ -15,7 +15,7 @@ import { stopSignal, untilAborted } from '../base/stop.ts'
 import { allReady, Children, childEnvironment, membersOf } from '../cluster/cluster.ts'
 import type { bench } from '../definitions/commands.ts'
 import { fetchStatus } from '../diagnostics/status.ts'
-import { CommandMaker, Lane, Latencies } from './load.ts'
+import { CommandMaker, deletions, KEYS, Lane, Latencies } from './load.ts'
 
 /** A long timeout, because a deliberately overloaded replica is slow but not dead. */
 const SILENCE_MS = 10_000
@@ -26,6 +26,7 @@ export async function runBench(given: ParsedInput<typeof bench.flags>): Promise<
   const { settings } = given
   const secret = readSecret(given)
   if (settings.pid.length > 0 && settings.url.length === 0) throw configurationError('--pid requires --url')
+  if (settings.clean && settings.url.length === 0) throw configurationError('--clean requires --url')
   const { tlsCa } = settings
   if (settings.url.length > 0) caFor(settings.url, tlsCa)
   const access = defined({ secret, ca: caFor([], tlsCa).ca })
@@ -33,6 +34,7 @@ export async function runBench(given: ParsedInput<typeof bench.flags>): Promise<
   const subject = settings.url.length > 0 ? runningReplicas(settings) : await ownCluster(settings, stop)
   if (subject === null) return Exit.failed
   try {
+    if (settings.clean) return await clean(await open(subject.urls[0] as string, access), settings, stop)
     const result = await Promise.race([measure(subject, settings, access), untilAborted(stop).then(() => null)])
     if (result === null) return Exit.failed
     printed(settings, result, resultText)
@@ -46,55 +48,95 @@ export async function runBench(given: ParsedInput<typeof bench.flags>): Promise<
   }
 }
 
-async function measure(
-  { urls, pids }: Subject,
-  settings: Settings<typeof bench.flags>,
-  access: Pick<Target, 'secret' | 'ca'>,
-) {
+type Access = Pick<Target, 'secret' | 'ca'>
+
+function open(url: string, { secret, ca }: Access): Promise<Connection> {
+  return Connection.open(url, { silenceMs: SILENCE_MS, ...defined({ secret, tls: ca === undefined ? ca : { ca } }) })
+}
+
+function keysText(keySize: number): string {
+  return `the ${KEYS + 1} keys of ${keySize} bytes that consist of a 32-bit number and then only the letter k`
+}
+
+async function clean(connection: Connection, settings: Settings<typeof bench.flags>, stop: AbortSignal) {
+  try {
+    for (const group of deletions(settings.keySize)) {
+      const response = await new Promise<ConnectionResponse>((resolve) =>
+        connection.send(group, resolve, { consistency: 'log' }),
+      )
+      if (response.outcome !== 'done') printError(`failed to delete the keys: ${response.message}; run it again`)
+      if (response.outcome !== 'done' || stop.aborted) return Exit.failed
+    }
+    printed(settings, { keySize: settings.keySize }, ({ keySize }) => `Deleted ${keysText(keySize)}.`)
+    return Exit.done
+  } finally {
+    connection.close()
+  }
+}
+
+/** One lane of a replica. It records the latencies of the current second, which are then added to those of the run. */
+interface Source {
+  readonly url: string
+  readonly reads: boolean
+  readonly lane: Lane
+  readonly second: Latencies
+  readonly latencies: Latencies
+}
+
+async function measure({ urls, pids }: Subject, settings: Settings<typeof bench.flags>, access: Access) {
   const { outstanding, rate, conflicts, zipf, keySize, valueSize, sessions, warmup, seconds, reads, readsBy } = settings
-  const shape = { keySize, valueSize, conflicts: conflicts / 100, zipf, lanes: urls.length }
   const run = randomBytes(6).toString('hex')
   const load = rate > 0 ? rate : outstanding
   const reading = Math.round((load * reads) / 100)
-  const kindOf = (reads: boolean, load: number) => ({ reads, load, latencies: new Latencies(), lanes: [] as Lane[] })
-  const kinds = [kindOf(false, load - reading), kindOf(true, reading)].filter((kind) => kind.load > 0)
-  const { secret, ca } = access
-  const tls = ca === undefined ? undefined : { ca }
+  const loadOf = (reads: boolean) => (reads ? reading : load - reading)
+  const sources: Source[] = []
   for (const [i, url] of urls.entries()) {
-    const connection = await Connection.open(url, { silenceMs: SILENCE_MS, ...defined({ secret, tls }) })
-    for (const { latencies, lanes, reads } of kinds) {
+    const connection = await open(url, access)
+    // Runs beside different members must not share keys either.
+    const [{ id, replicas }] = (await statuses([url], access)) as [Status]
+    const own = { lane: replicas.findIndex((member) => member.id === id), lanes: replicas.length }
+    for (const reads of [false, true].filter((reads) => loadOf(reads) > 0)) {
       const session = sessions && !reads ? `bench-${run}-${i}` : null
-      const maker = new CommandMaker({ ...shape, lane: i, reads })
-      lanes.push(new Lane({ connection, maker, latencies, session, consistency: reads ? readsBy : 'log' }))
+      const maker = new CommandMaker({ keySize, valueSize, conflicts: conflicts / 100, zipf, ...own, reads })
+      const second = new Latencies()
+      const lane = new Lane({ connection, maker, latencies: second, session, consistency: reads ? readsBy : 'log' })
+      sources.push({ url, reads, lane, second, latencies: new Latencies() })
     }
   }
-  const lanes = kinds.flatMap((kind) => kind.lanes)
-  for (const kind of kinds) {
-    for (const lane of kind.lanes) {
-      if (rate > 0) void lane.pace(kind.load)
-      else lane.start(kind.load)
-    }
+  if (settings.url.length > 0 && reading < load) {
+    console.error(`note: this overwrites any of ${keysText(keySize)}. They stay, until you run it with --clean.`)
+  }
+  const lanes = sources.map(({ lane }) => lane)
+  for (const { lane, reads } of sources) {
+    if (rate > 0) void lane.pace(loadOf(reads))
+    else lane.start(loadOf(reads))
   }
   await pause(warmup * 1000)
 
   const before = await statuses(urls, access)
-  for (const { latencies } of kinds) latencies.clear()
+  for (const { second } of sources) second.clear()
   for (const { counts } of lanes) Object.assign(counts, { done: 0, refused: 0, unknown: 0 })
   const cpuBefore = cpuMicros(pids)
   const ownCpuBefore = process.cpuUsage()
   const startedAt = performance.now()
-  await pause(seconds * 1000)
+  const timeline = await timelineOf(sources, seconds)
   const elapsed = (performance.now() - startedAt) / 1000
   const sum = (of: (lane: Lane) => number) => lanes.reduce((total, lane) => total + of(lane), 0)
-  if (rate > 0) for (const lane of lanes) lane.countPending()
+  for (const { lane, second, latencies } of rate > 0 ? sources : []) {
+    lane.countPending()
+    latencies.merge(second)
+  }
   const [refused, unknown] = [sum((l) => l.counts.refused), sum((l) => l.counts.unknown)]
-  const [written = null, read = null] = [false, true].map((reads) => {
-    const kind = kinds.find((kind) => kind.reads === reads)
-    if (kind === undefined) return null
-    const commands = kind.lanes.reduce((total, lane) => total + lane.counts.done, 0)
-    return { commands, commandsPerSecond: Math.round(commands / elapsed), latencyMs: summaryOf(kind.latencies) }
-  })
-  const done = (written?.commands ?? 0) + (read?.commands ?? 0)
+  const readers = sources.filter(({ reads }) => reads)
+  const all = figuresOf(sources, elapsed)
+  const read = readers.length === 0 ? null : { percent: reads, by: readsBy, ...figuresOf(readers, elapsed) }
+  const byUrl = urls.map((url) =>
+    figuresOf(
+      sources.filter((source) => source.url === url),
+      elapsed,
+    ),
+  )
+  const done = all.commands
   const cpu = cpuMicros(pids) - cpuBefore
   const { user, system } = process.cpuUsage(ownCpuBefore)
   const after = await statuses(urls, access)
@@ -118,11 +160,12 @@ async function measure(
     valueSize,
     sessions,
     seconds: round(elapsed, 3),
-    commands: done,
-    commandsPerSecond: Math.round(done / elapsed),
-    /** Write latency, or read latency if the load has no writes. */
-    latencyMs: (written ?? read)?.latencyMs ?? summaryOf(new Latencies()),
-    reads: read === null ? null : { percent: reads, by: readsBy, ...read },
+    ...all,
+    reads: read,
+    /** By URL: the id of its member, and the same figures for the commands that it was sent. */
+    members: byUrl.map((figures, i) => ({ id: after[i]?.id ?? null, url: urls[i], ...figures })),
+    /** The commands that each second has completed, and their latency. The last second may be shorter. */
+    timeline,
     /** Summed over all measured processes. */
     cpuMicrosPerCommand: pids.length === 0 || done === 0 ? null : round(cpu / done, 3),
     /** CPU time of the load generator, which shares the machine. */
@@ -138,11 +181,41 @@ async function measure(
   }
 }
 
+/** The latency is that of the writes, or that of the reads if there are no writes. */
+function figuresOf(sources: readonly Source[], seconds: number, span: 'latencies' | 'second' = 'latencies') {
+  const writers = sources.filter(({ reads }) => !reads)
+  const latencies = new Latencies()
+  for (const source of writers.length > 0 ? writers : sources) latencies.merge(source[span])
+  const commands = sources.reduce(
+    (sum, source) => sum + (span === 'second' ? source.second.total : source.lane.counts.done),
+    0,
+  )
+  return { commands, commandsPerSecond: Math.round(commands / seconds), latencyMs: summaryOf(latencies) }
+}
+
+/** Waits for the duration of the measurement, and returns the figures of each second. */
+async function timelineOf(sources: readonly Source[], seconds: number) {
+  const [startedAt, timeline] = [performance.now(), [] as (Figures & { second: number })[]]
+  for (let [second, sinceMs] = [1, startedAt]; second < seconds + 1; second++) {
+    await pause(startedAt + 1000 * Math.min(second, seconds) - performance.now())
+    const nowMs = performance.now()
+    timeline.push({ second, ...figuresOf(sources, (nowMs - sinceMs) / 1000, 'second') })
+    sinceMs = nowMs
+    for (const source of sources) {
+      source.latencies.merge(source.second)
+      source.second.clear()
+    }
+  }
+  return timeline
+}
+
+type Figures = ReturnType<typeof figuresOf>
+
 function total(statuses: readonly Status[], of: (status: Status) => number): number {
   return statuses.reduce((sum, status) => sum + of(status), 0)
 }
 
-async function statuses(urls: readonly string[], access: Pick<Target, 'secret' | 'ca'>): Promise<Status[]> {
+async function statuses(urls: readonly string[], access: Access): Promise<Status[]> {
   return await Promise.all(urls.map((url) => fetchStatus({ url, timeoutMs: STATUS_TIMEOUT_MS, ...access })))
 }
 
@@ -170,12 +243,13 @@ function runningReplicas({ url, pid }: Settings<typeof bench.flags>): Subject {
 
 /** Starts a cluster in a temporary directory. Resolves with null if stopped before the cluster is ready. */
 async function ownCluster(settings: Settings<typeof bench.flags>, stop: AbortSignal) {
-  const { replicas, durability, engine, server, data = tmpdir(), tlsCert, tlsKey, tlsCa } = settings
+  const { replicas, durability, journal, engine, server, data = tmpdir(), tlsCert, tlsKey, tlsCa } = settings
   const tls = tlsOf(settings)
   const directory = mkdtempSync(join(data, 'epaxos-bench-'))
   const clientPort = await freePortRange(2 * replicas)
   const common = {
     durability,
+    journal,
     engine,
     server,
     requestTimeoutMs: REQUEST_TIMEOUT_MS,
@@ -256,6 +330,9 @@ export function resultText(result: BenchResult): string {
     const { p50, p99 } = reads.latencyMs
     const what = `${reads.percent} %, ${reads.by}: ${reads.commandsPerSecond}/s, p50 ${p50} ms, p99 ${p99} ms`
     rows.splice(5, 0, ['reads', what])
+  }
+  for (const { id, commandsPerSecond, latencyMs } of result.members.length > 1 ? result.members : []) {
+    rows.push([`replica ${id}`, `${commandsPerSecond} commands/s, p50 ${latencyMs.p50} ms, p99 ${latencyMs.p99} ms`])
   }
   if (recovered > 0) rows.push(['recovered', `${recovered} instances`])
   if (refused + unknown > 0) rows.push(['FAILED', `${refused} commands refused, ${unknown} with unknown outcome`])
