@@ -78,10 +78,11 @@ export class Drawing {
     this.#visible = visible
     const { width, height } = layout.size
     context.clearRect(0, 0, width, height)
-    for (let row = 0; row < model.rows; row++) this.#lane(row, nameOf(row))
-    if (visible.length === 0) this.#drawEmptyNotice()
     this.#components(visible)
     this.#lines(visible)
+    // Components and lines cross the lanes, and would cover their labels.
+    for (let row = 0; row < model.rows; row++) this.#lane(row, nameOf(row))
+    if (visible.length === 0) this.#drawEmptyNotice()
     this.#drawMarks(visible)
     if (this.#chosen !== null && visible.includes(this.#chosen)) this.#ring(this.#chosen)
   }
@@ -91,8 +92,9 @@ export class Drawing {
     const top = row * this.layout.laneHeight
     context.fillStyle = this.#colour('line')
     if (row > 0) context.fillRect(0, top, this.layout.size.width, 1)
-    context.fillStyle = this.#colour('soft')
     context.font = `13px ${this.#colour('text')}`
+    context.clearRect(6, top + 3, context.measureText(name).width + 8, 17)
+    context.fillStyle = this.#colour('soft')
     context.fillText(name, 10, top + 16)
   }
 

@@ -24,15 +24,23 @@ export const MARKS: readonly Mark[] = [
 
 const SVG = 'http://www.w3.org/2000/svg'
 
+/** The outline around a strongly connected component. */
+const COMPONENT = {
+  label: 'cycle, executed together',
+  outline: 'M4 5H12A3 3 0 0 1 12 11H4A3 3 0 0 1 4 5Z',
+  isFilled: false,
+}
+
 export function showLegend(list: HTMLElement): void {
-  for (const { phase, label, outline, isFilled } of MARKS) {
+  const entries = [...MARKS.map((mark) => ({ ...mark, colour: mark.phase })), { ...COMPONENT, colour: 'soft' }]
+  for (const { colour, label, outline, isFilled } of entries) {
     const item = document.createElement('li')
     const picture = document.createElementNS(SVG, 'svg')
     picture.setAttribute('viewBox', '0 0 16 16')
     picture.setAttribute('aria-hidden', 'true')
     const path = document.createElementNS(SVG, 'path')
     path.setAttribute('d', outline)
-    path.style.cssText = `fill: ${isFilled ? `var(--${phase})` : 'none'}; stroke: var(--${phase}); stroke-width: 2`
+    path.style.cssText = `fill: ${isFilled ? `var(--${colour})` : 'none'}; stroke: var(--${colour}); stroke-width: 2`
     picture.append(path)
     item.append(picture, label)
     list.append(item)
