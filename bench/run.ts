@@ -1,13 +1,14 @@
 /**
- * `npm run bench [-- NAME…] [--all] [--brief] [--smoke] [--json] [--save]`: runs the named parts, or with `--all` every
- * part of the report. By default it briefly measures the engine, the codec, the journals and a cluster. `compare` names
+ * `npm run bench [-- NAME…] [--all] [--brief] [--smoke] [--json] [--save] [--report FILE]`: runs the named parts, or
+ * with `--all` every part of the report. `--report` writes their plots and tables to one HTML page.
+ * By default it briefly measures the engine, the codec, the journals and a cluster. `compare` names
  * the headline parts, which run beside etcd and Redis. Each part runs in a process of its own, so that none measures
  * what another left behind. The default run ends with a summary. `--save` also builds the report, and updates the
  * figures in the documents.
  */
 import { spawnSync } from 'node:child_process'
-import { rmSync } from 'node:fs'
-import { join } from 'node:path'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { hasPackages, installPackages } from '../test/support/npm.ts'
@@ -20,11 +21,12 @@ import { partFlags } from './harness/part.ts'
 import { HEADLINE, type PartResult, RESULTS, savedResults, versions } from './harness/result.ts'
 import { printResult } from './harness/table.ts'
 import { briefSummary } from './report/brief-summary.ts'
+import { reportPage } from './report/page.ts'
 
 /** A run warns if other programs use more than this share of the machine when it starts. */
 const BUSY_PERCENT = 25
 
-const options = { ...partFlags, all: { type: 'boolean', default: false } } as const
+const options = { ...partFlags, all: { type: 'boolean', default: false }, report: { type: 'string' } } as const
 const { values, positionals: names } = parseArgs({ allowPositionals: true, options })
 if (values.all && names.length > 0) fail(`--all takes no names of parts, got ${names.join(', ')}`)
 const named = values.all ? REPORTED : names.flatMap((name) => (name === 'compare' ? HEADLINE : name))
@@ -35,7 +37,9 @@ for (const part of chosen) {
   if (!PARTS.has(part)) fail(`part ${part} not found; available: compare, ${[...PARTS.keys()].sort().join(', ')}`)
   const unsupported = flags.find((flag) => flag !== 'smoke' && !(flag === 'brief' ? BRIEF : REPORTED).includes(part))
   if (unsupported !== undefined) fail(`--${unsupported} is not supported by ${part}`)
+  if (values.report !== undefined && !REPORTED.includes(part)) fail(`--report is not supported by ${part}`)
 }
+if (values.report !== undefined) prepareReport(values.report)
 
 // All parts measure the build that exists now, even if a commit is made while they run.
 process.env.BENCH_COMMIT = versions().commit
@@ -49,7 +53,11 @@ const hasSummary = named.length === 0 && !values.json
 for (const [i, part] of chosen.entries()) {
   console.error(`\n# ${part} (${i + 1} of ${chosen.length})`)
   const line = [PARTS.get(part) as string, ...flags.map((name) => `--${name}`)]
-  if (!(hasSummary ? collect(line) : run(line))) failed.push(part)
+  if (!(hasSummary || values.report !== undefined ? collect(line) : run(line))) failed.push(part)
+}
+if (values.report !== undefined) {
+  writeFileSync(values.report, reportPage(results))
+  console.error(`\nthe plots are in ${values.report}`)
 }
 if (values.save && !run([join(import.meta.dirname, 'report/main.ts')])) failed.push('report')
 if (failed.length > 0) {
@@ -60,22 +68,33 @@ if (failed.length > 0) {
   console.log(['', title, '', ...briefSummary(results)].join('\n'))
 }
 
+/** Ensures, before any time is spent, that the page can be written. */
+function prepareReport(file: string): void {
+  try {
+    mkdirSync(dirname(file), { recursive: true })
+    writeFileSync(file, '', { flag: 'a' })
+  } catch (error) {
+    fail(`failed to write --report: ${(error as Error).message}`)
+  }
+}
+
 /** Ensures, before any time is spent, that the saved results will be complete and of one build. */
 function prepareToSave(): void {
   if (values.smoke || values.brief) fail('--save needs a run at full size, such as: npm run bench -- compare --save')
   if (process.env.BENCH_PROGRAM !== undefined) fail('cannot save the results of another build: unset BENCH_PROGRAM')
+  const isReplaced = HEADLINE.every((name) => chosen.includes(name))
+  const other = savedResults().find(({ versions }) => versions.commit !== process.env.BENCH_COMMIT)
+  if (!isReplaced && other !== undefined) {
+    const remedies = 'replace them with npm run bench -- compare --save, or only plot with --report FILE'
+    fail(`cannot add to the published results of commit ${other.versions.commit}: ${remedies}`)
+  }
   const missing = ['redis-server', 'ss'].filter((program) => !isInstalled(program))
   if (!versions().etcd?.startsWith('3.5.')) missing.push('etcd 3.5')
   if (!canBuildLoad()) missing.push(COMPILER.package)
   if (missing.length > 0) fail(`--save needs ${missing.join(', ')}: run .ci/install campaign, and use .ci/on-node`)
   installPackages(APPLICATIONS)
   if (!hasPackages(APPLICATIONS)) fail(`--save needs the packages of ${APPLICATIONS}`)
-  for (const { part, versions } of savedResults()) {
-    if (HEADLINE.every((name) => chosen.includes(name))) rmSync(join(RESULTS, `${part}.json`))
-    else if (versions.commit !== process.env.BENCH_COMMIT) {
-      fail(`cannot add to the results of commit ${versions.commit}: replace them with npm run bench -- compare --save`)
-    }
-  }
+  if (isReplaced) for (const { part } of savedResults()) rmSync(join(RESULTS, `${part}.json`))
 }
 
 async function warnIfBusy(): Promise<void> {
@@ -97,7 +116,8 @@ function collect(line: readonly string[]): boolean {
   const { status, stdout } = spawnSync(process.execPath, args, { stdio: ['inherit', 'pipe', 'inherit'] })
   if (status !== 0) return false
   const result = JSON.parse(`${stdout}`) as PartResult
-  printResult(result)
+  if (values.json) console.log(JSON.stringify(result))
+  else printResult(result)
   results.push(result)
   return true
 }

@@ -27,9 +27,11 @@ const EVENTS = { rate: 200, seconds: 8, longSeconds: 25 }
 const FULL = { runs: 3, seconds: 3 }
 const SMOKE = { runs: 1, seconds: 0.3 }
 
-/** The first Node.js that can load uWebSockets.js. With the glibc of Debian 12, only Node.js 20 can. */
-const UWS_NODE = [process.execPath, join(ROOT, '.ci/nodes/20/bin/node')].find(
-  (node) => spawnSync(node, ['--require', 'uWebSockets.js', '--eval', ''], { cwd: ROOT }).status === 0,
+/** This version of Node.js, in a form that loads uWebSockets.js. On Debian 12, Node.js 24 needs a newer glibc for it. */
+const UWS_NODE = [process.execPath, join(ROOT, '.ci/nodes/24-uws/bin/node')].find(
+  (node) =>
+    `${spawnSync(node, ['--require', 'uWebSockets.js', '--print', 'process.version'], { cwd: ROOT }).stdout}` ===
+    `${process.version}\n`,
 )
 
 interface Variant {
@@ -51,7 +53,7 @@ await runPart('zones', measure, [
     `checkpoint, its first scrape and its first reads, after a burst, and after a lull of ${EVENTS.longSeconds} s.`,
   UWS_NODE === undefined
     ? 'uWebSockets.js could not be loaded.'
-    : `uWebSockets.js ran on Node ${spawnSync(UWS_NODE, ['--version']).stdout.toString().trim().slice(1)}.`,
+    : 'Both variants of epaxos run on the same binary of Node.',
 ])
 
 async function measure({ smoke, steps }: Run): Promise<Tables> {
@@ -60,7 +62,10 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   const relay = buildGo('relay')
   const { runs, seconds } = smoke ? SMOKE : FULL
   const { installed, missing } = installedOf('zones', SYSTEMS)
-  const variants = installed.map(([system, { program }]) => ({ system, flags: '', program }) as Variant)
+  const variants = installed.map(
+    ([system, { program }]) =>
+      ({ system, flags: '', program: (system === 'epaxos' && UWS_NODE) || program }) as Variant,
+  )
   if (UWS_NODE !== undefined)
     variants.push({ system: 'epaxos', flags: '--server uws --journal lmdb', program: UWS_NODE })
   const table = new MedianRows()
@@ -153,7 +158,7 @@ async function startCluster({ system, flags, program }: Variant, relay: string, 
   const [clients, peers, relays, redis] = [range(0), range(1), range(2), range(3)]
   const argsOf = (id: number) => [
     ...SYSTEMS[system].args(id, { clients, peers, relays }, join(folder, String(id))),
-    ...(system === 'epaxos' ? ['--redis', redis[id] as string, ...flags.split(' ').filter(Boolean)] : []),
+    ...(system === 'epaxos' ? ['--redis', redis[id] as string, ...(flags || '--server node').split(' ')] : []),
   ]
   const links = startServers(relay, [[`-ms=${ROUND_TRIP_MS}`, ...IDS.map((id) => `${relays[id]}=${peers[id]}`)]])
   const servers = startServers(program, IDS.map(argsOf))

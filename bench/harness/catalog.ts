@@ -13,4 +13,4 @@ export const PARTS: ReadonlyMap<string, string> = new Map(
 export const BRIEF = ['engine', 'codec', 'storage', 'cluster']
 
 /** The parts of the report, in order. The others are standalone measurements, which run only by name. */
-export const REPORTED = [...HEADLINE, ...BRIEF, 'core', 'failure', 'redis', 'wan']
+export const REPORTED = [...HEADLINE, ...BRIEF, 'core', 'failure', 'redis', 'wan', 'skew', 'curves']

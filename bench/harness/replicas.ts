@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { createInterface } from 'node:readline'
 import { json } from 'node:stream/consumers'
 import { caFor } from '../../src/cli/base/http.ts'
 import { freePortRange } from '../../src/cli/base/ports.ts'
@@ -117,8 +118,10 @@ export async function loadOn(subject: Replicas, flags: Readonly<Record<string, s
   const pids = process.platform === 'linux' ? subject.pids().flatMap((pid) => ['--pid', String(pid)]) : []
   const args = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, String(value)])
   const child = spawn(process.execPath, [subject.program, 'bench', '--json', ...urls, ...pids, ...args], {
-    stdio: ['ignore', 'pipe', 'inherit'],
+    stdio: ['ignore', 'pipe', 'pipe'],
   })
+  // The note about overwritten keys does not concern a temporary cluster.
+  createInterface(child.stderr).on('line', (line) => line.startsWith('note:') || console.error(line))
   const samples = [cpuSample()]
   const timer = setInterval(() => samples.push(cpuSample()), CPU_SAMPLE_MS)
   try {

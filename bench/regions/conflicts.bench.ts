@@ -10,6 +10,7 @@ import { type Comparison, compareWithLeader, KEYS, type Workload } from '../../t
 import { FIVE_SITES_MS } from '../../test/support/sites/sites.ts'
 import { sized } from '../harness/part.ts'
 import { ROOT } from '../harness/result.ts'
+import { cellText } from '../harness/table.ts'
 import { CHART_STYLE, drawChart, type Series } from '../report/chart.ts'
 
 const { CASES = sized('', '3 sites 300/s hot2 '), SEED = '1', CHART } = process.env
@@ -43,7 +44,7 @@ for (const sites of [3, 5]) {
     const points: [number, number | null][] = []
     for (const [at, name] of NAMES.entries()) points.push([at, await measure(sites, rate, name, 'writes')])
     if (points.every(([, mean]) => mean === null)) continue
-    series.push({ name: `${sites} sites, ${rate} writes/s`, isSecond: rate > 300, points })
+    series.push({ name: `${sites} sites, ${cellText(rate)} writes/s`, isDotted: true, points })
   }
 }
 if (CHART === '1') {

@@ -6,7 +6,7 @@ import { mencius, multiPaxos } from '../../src/tools/planner/other-protocols.ts'
 import { type Protocol, World } from '../../src/tools/planner/world.ts'
 
 /** At each site ten clients wrote, one write at a time each. */
-const CLIENTS = 10
+export const CLIENTS = 10
 
 export interface Experiment {
   readonly sites: readonly string[]

@@ -10,6 +10,7 @@ import { positionsOf } from '../../src/tools/planner/regions.ts'
 import { type Run, runPart } from '../harness/part.ts'
 import { type Row, round, type Tables } from '../harness/result.ts'
 import { endlessConflicts } from './endless-conflicts.ts'
+import { allConflicting, thriftyRows } from './paper-conflicts.ts'
 import { EXPERIMENTS, repeat } from './paper-latencies.ts'
 
 /** The regions and clients for `epaxos plan aws --clients …`. */
@@ -26,6 +27,8 @@ const NOTES = [
   'A coordinator waits for more distant responses while they may save the second round trip. "Hasty" is the same ' +
     'implementation without that wait.',
   'Execution waits until all conflicting writes before it are decided, so each of these delays counts again there.',
+  'Waits: with all writes in conflict, the median time until a write is decided, until its replica knows the ' +
+    'decisions of all its direct dependencies, and until it executes. Forwarding runs whole replicas, at a fixed rate.',
   'Sustained conflicts: each site bounds its own unexecuted instances. Without the bound, each new instance ' +
     'could delay all earlier ones, indefinitely.',
 ]
@@ -56,7 +59,17 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       run: async () => void endless.push(...(await endlessConflicts(roundTripMs, bound, smoke ? 1 : 10))),
     })),
   )
+  const [thrifty, waits]: [Row[], Row[]] = [[], []]
+  const variants = EXPERIMENTS.map((experiment) => ({
+    name: `${experiment.sites.length} sites, thrifty and forwarding`,
+    seconds: 10,
+    run: async () => {
+      thrifty.push(...(await thriftyRows(experiment, smoke)))
+      waits.push(...(await allConflicting(experiment, smoke)))
+    },
+  }))
   await steps([
+    ...variants,
     ...best,
     ...conflicts,
     ...EXPERIMENTS.flatMap((experiment, i) =>
@@ -81,7 +94,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     ),
   ])
   const inPaper = EXPERIMENTS.map(({ sites }, i) => [`sites${sites.length}`, tables[i] as Row[]])
-  return { writes, choices, endless, ...Object.fromEntries(inPaper) }
+  return { ...Object.fromEntries(inPaper), thrifty, waits, writes, choices, endless }
 }
 
 /** Returns each client's latency, by the share of writes that conflict. */

@@ -19,6 +19,8 @@ export interface Series {
   readonly name: string
   /** Pairs this series with the previous one: its line has the same colour, and is dashed. */
   readonly isSecond?: boolean
+  /** Draws no line between the points, because they belong to categories without an order. */
+  readonly isDotted?: boolean
   /** A null interrupts the line. */
   readonly points: readonly (readonly [x: number, y: number | null])[]
 }
@@ -52,6 +54,7 @@ const MARK_LINES = 3
 const CHARACTER = 7
 /** More points than this are drawn as a line only. */
 const MAX_DOTS = 40
+const DOT_SHIFT = 6
 
 export function drawChart({ title, x, y, series, marks = [] }: Chart): string {
   const legend = placeLegend(series)
@@ -98,10 +101,14 @@ export function drawChart({ title, x, y, series, marks = [] }: Chart): string {
         `<text class="faint" x="${place + 4}" y="${up}">${escaped(text)}</text>`
       )
     }),
-    ...series.map(({ name, points }, i) => {
-      const placed = points.map(([at, value]) => [across.place(at), value === null ? null : up.place(value)] as const)
+    ...series.map(({ name, points, isDotted }, i) => {
+      // Equal values of several series would hide each other.
+      const shift = isDotted ? DOT_SHIFT * (i - (series.length - 1) / 2) : 0
+      const placed = points.map(
+        ([at, value]) => [across.place(at) + shift, value === null ? null : up.place(value)] as const,
+      )
       const dots = points.length > MAX_DOTS ? '' : dotsOf(name, points, placed, [x, y])
-      return `<g class="${classes[i]}"><path d="${pathOf(placed)}"/>${dots}</g>`
+      return `<g class="${classes[i]}">${isDotted ? '' : `<path d="${pathOf(placed)}"/>`}${dots}</g>`
     }),
   ]
   const name = `role="img" aria-label="${escaped(title)}"`

@@ -41,10 +41,25 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
     text: 'Seen by the clients of the other two, in steps of 0.1 s. Latencies are those of the worse replica.',
     charts: failureCharts(tables),
   }),
-  wan: ({ writes = [], endless = [] }) => ({
+  wan: ({ sites3 = [], sites5 = [], thrifty = [], writes = [], endless = [] }) => ({
     title: 'Wide-area latency',
     text: 'On virtual time, with measured round trips between regions.',
-    charts: [...distanceCharts(writes), ...endlessCharts(endless)],
+    charts: [
+      ...[sites3, sites5].flatMap(paperCharts),
+      ...thriftyCharts(thrifty),
+      ...distanceCharts(writes),
+      ...endlessCharts(endless),
+    ],
+  }),
+  skew: ({ distribution = [] }) => ({
+    title: 'Skew against the share of writes, at five sites',
+    text: 'Whole replicas on virtual time. Each line is the distribution of the latency of reads and writes at one site.',
+    charts: skewCharts(distribution),
+  }),
+  curves: ({ curves = [] }) => ({
+    title: 'Throughput against latency',
+    text: 'Each line connects closed loops with ever more writes in flight. All processes share the machine.',
+    charts: curveCharts(curves),
   }),
   redis: () => ({
     title: 'Redis clients',
@@ -196,6 +211,80 @@ function failureCharts({ timeline = [], events = [] }: PartResult['tables']): Ch
       },
     ]
   })
+}
+
+/** Returns the rows for each value of a column, in the order of their first occurrence. */
+function grouped(rows: readonly Row[], column: string): [name: string, rows: Row[]][] {
+  const names = [...new Set(rows.map((row) => String(row[column])))]
+  return names.map((name) => [name, rows.filter((row) => String(row[column]) === name)])
+}
+
+function bySite(title: string, rows: readonly Row[], series: Readonly<Record<string, (row: Row) => number>>): Chart {
+  return {
+    title,
+    x: { label: 'site', names: rows.map(({ site }) => String(site)) },
+    y: { label: 'ms' },
+    series: Object.entries(series).map(([name, msOf]) => ({
+      name,
+      isDotted: true,
+      points: rows.map((row, i) => [i, msOf(row)]),
+    })),
+  }
+}
+
+/** One chart per line of the paper. Where the paper gives a range, both ends are drawn. */
+function paperCharts(all: readonly Row[]): Chart[] {
+  return grouped(all, 'what').map(([what, rows]) => {
+    const inPaper = (at: number) => (row: Row) => Number(String(row.paperMs).match(/\d+/g)?.[at])
+    const names = String(rows[0]?.paperMs).includes('–')
+      ? ['paper, from', 'paper, to']
+      : ['paper, median', 'paper, p99']
+    return bySite(`${rows.length} sites. ${what}`, rows, {
+      'here, median': (row) => Number(row.medianMs),
+      'here, p99': (row) => Number(row.p99Ms),
+      ...Object.fromEntries(names.map((name, at) => [name, inPaper(at)])),
+    })
+  })
+}
+
+function thriftyCharts(thrifty: readonly Row[]): Chart[] {
+  return grouped(thrifty, 'what').map(([what, rows]) =>
+    bySite(`${what}: until decided`, rows, {
+      'thrifty, median': (row) => Number(row.thriftyMedianMs),
+      'not thrifty, median': (row) => Number(row.plainMedianMs),
+      'thrifty, p99': (row) => Number(row.thriftyP99Ms),
+      'not thrifty, p99': (row) => Number(row.plainP99Ms),
+    }),
+  )
+}
+
+function skewCharts(distribution: readonly Row[]): Chart[] {
+  const columns = Object.keys(distribution[0] ?? {}).filter((name) => /^p\d+Ms$/.test(name))
+  return grouped(distribution, 'workload').map(([title, rows]) => ({
+    title,
+    x: { label: 'of the requests take at most', names: columns.map((name) => `${name.slice(1, -2)} %`) },
+    y: { label: 'ms' },
+    series: rows.map((row) => ({ name: String(row.site), points: columns.map((name, i) => [i, numberIn(row, name)]) })),
+  }))
+}
+
+function curveCharts(curves: readonly Row[]): Chart[] {
+  const kinds = { conflicts: [CONFLICTS, 'conflicts'], 'cluster size': [REPLICAS, 'replicas'] } as const
+  return Object.entries(kinds).flatMap(([by, [cases, unit]]) =>
+    Object.entries({ Median: 'p50Ms', p99: 'p99Ms' }).map(([figure, column]) => ({
+      title: `${figure} latency against throughput, by ${by}`,
+      x: { label: 'writes per second', log: true },
+      y: MS,
+      series: Object.entries(cases).map(([name, label]) =>
+        line(
+          `${label} ${unit}`,
+          curves.filter((row) => row.case === name),
+          'commandsPerSecond',
+          column,
+        ),
+      ),
+    })),
+  )
 }
 
 /** Charts the latency of clients on different continents, with replicas in the best regions for them. */

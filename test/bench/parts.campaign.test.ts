@@ -1,10 +1,11 @@
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { PARTS, REPORTED } from '../../bench/harness/catalog.ts'
 import type { PartResult } from '../../bench/harness/result.ts'
 import { reportPage } from '../../bench/report/page.ts'
-import { Cli, killAllCli } from '../support/cli.ts'
+import { Cli, killAllCli, withFolder } from '../support/cli.ts'
 import { requiring } from '../support/requirements.ts'
 
 const test = suite('the benchmarks, at their smoke size')
@@ -43,7 +44,11 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
     endless: ['sites', 'bound', 'seconds', 'executed', 'medianMs', 'p99Ms'],
     sites3: LATENCIES,
     sites5: LATENCIES,
+    thrifty: ['what', 'site', 'thriftyMedianMs', 'thriftyP99Ms', 'plainMedianMs', 'plainP99Ms'],
+    waits: ['sites', 'site', 'decidedMs', 'dependenciesMs', 'executedMs', 'forwardingMs'],
   },
+  skew: { distribution: ['workload', 'site', 'failed', ...[10, 50, 75, 90, 95, 99].map((percent) => `p${percent}Ms`)] },
+  curves: { curves: ['case', 'outstanding', ...RATE, 'fastPathRatio', 'machineCpuPercent', 'failed'] },
   core: { core: ['outstanding', 'conflictsPercent', 'cpuMicrosPerCommand', 'fastPathRatio'] },
   cluster: {
     cases: [
@@ -148,6 +153,16 @@ for (const part of REPORTED) {
     }
   })
 }
+
+test('--report writes the plots with only Node, and --save refuses a single part before it installs anything', () =>
+  withFolder(async (folder) => {
+    const page = join(folder, 'new', 'wan.html')
+    const plotted = await new Cli(['wan', '--smoke', '--report', page], { env: { PATH: '' } }, RUN).exited()
+    assert.is(plotted.code, 0, plotted.stderr)
+    assert.match(readFileSync(page, 'utf8'), /<svg.*paper, median/s)
+    const saved = await new Cli(['wan', '--save'], { env: { PATH: '' } }, RUN).exited()
+    assert.match(saved.stderr, /^cannot add to the published results .* --report FILE\n$/)
+  }))
 
 test('the report accepts the results of the parts', () => {
   const page = reportPage(results)

@@ -80,11 +80,17 @@ export function idealLeaderMs(roundTripMs: readonly (readonly number[])[]): numb
     .reduce((best, row) => (sum(row) < sum(best) ? row : best))
 }
 
-/** Runs a workload. Returns a function that compares the requests sent in an interval, in ms after the start. */
-export async function compareWithLeader(
+/** The requests of one site: their latencies in ascending order, in ms, and how many have failed. */
+export interface SiteLatencies {
+  readonly ms: readonly number[]
+  readonly failed: number
+}
+
+/** Runs a workload. Returns a function that gives, by site, the requests sent in an interval, in ms after the start. */
+export async function runWorkload(
   roundTripMs: readonly (readonly number[])[],
   workload: Workload,
-): Promise<(fromMs: number, toMs?: number) => Comparison> {
+): Promise<(fromMs: number, toMs?: number) => SiteLatencies[]> {
   let [requests, startMs] = [[] as Load['reads'], 0]
   const run = async (load: Load) => {
     startMs = load.nowMs
@@ -94,18 +100,32 @@ export async function compareWithLeader(
   }
   const machine = () => new KeyValueMachine()
   await withPausableCluster(machine, REQUEST_TIMEOUT_MS, (cluster) => run(new Load(cluster)), { roundTripMs })
-  const leaderMs = idealLeaderMs(roundTripMs)
-  return (fromMs, toMs = workload.durationMs) => {
-    const sent = requests.filter(({ sentMs }) => sentMs >= startMs + fromMs && sentMs < startMs + toMs)
-    const sites = leaderMs.map((idealMs, at) => {
-      const ms = sent.flatMap(({ site, sentMs, endedMs }) => (site === at ? [endedMs - sentMs] : []))
-      ms.sort((a, b) => a - b)
-      return { meanMs: sum(ms) / ms.length, p99: (ms[Math.floor(0.99 * (ms.length - 1))] as number) / idealMs }
+  return (fromMs, toMs = workload.durationMs) =>
+    roundTripMs.map((_, at) => {
+      const sent = requests.filter(
+        ({ site, sentMs }) => site === at && sentMs >= startMs + fromMs && sentMs < startMs + toMs,
+      )
+      const ms = sent.map(({ sentMs, endedMs }) => endedMs - sentMs).sort((a, b) => a - b)
+      return { ms, failed: sent.filter(({ result }) => typeof result === 'string').length }
     })
+}
+
+/** Like {@link runWorkload}, but the function compares these requests with those of an ideal leader. */
+export async function compareWithLeader(
+  roundTripMs: readonly (readonly number[])[],
+  workload: Workload,
+): Promise<(fromMs: number, toMs?: number) => Comparison> {
+  const latenciesOf = await runWorkload(roundTripMs, workload)
+  const leaderMs = idealLeaderMs(roundTripMs)
+  return (fromMs, toMs) => {
+    const sites = latenciesOf(fromMs, toMs)
+    const p99s = sites.map(
+      ({ ms }, at) => (ms[Math.floor(0.99 * (ms.length - 1))] as number) / (leaderMs[at] as number),
+    )
     return {
-      mean: sum(sites.map(({ meanMs }) => meanMs)) / sum(leaderMs),
-      p99: Math.max(...sites.map(({ p99 }) => p99)),
-      failed: sent.filter(({ result }) => typeof result === 'string').length,
+      mean: sum(sites.map(({ ms }) => sum(ms) / ms.length)) / sum(leaderMs),
+      p99: Math.max(...p99s),
+      failed: sum(sites.map(({ failed }) => failed)),
     }
   }
 }
