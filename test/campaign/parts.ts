@@ -165,6 +165,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/core/engine/'])],
   },
   {
+    name: 'kvrocks',
+    summary: 'import from Kvrocks, and export to it',
+    steps: [tests(['--tiers', 'campaign', 'test/cli/migrate/'])],
+  },
+  {
     name: 'lua',
     summary: 'the build of Lua from source, which must give the committed bytes',
     steps: [tests(['--tiers', 'campaign', 'scripting/lua/build'])],

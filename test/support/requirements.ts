@@ -28,12 +28,16 @@ export const IN_PID_NAMESPACE = ['unshare', '--pid', '--fork', '--kill-child', '
 /** The commands of `nft` that create the chain `ip nat output`, for rules that translate destination addresses. */
 export const NAT_CHAIN = 'add table ip nat; add chain ip nat output { type nat hook output priority -100; }'
 
+/** `.ci/install campaign` puts Kvrocks here. */
+export const KVROCKS = join(import.meta.dirname, '../../.ci/kvrocks/bin/kvrocks')
+
 /** Requirements that are more than a program on `PATH`. */
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
   Linux: () => process.platform === 'linux',
   'four cores': () => availableParallelism() >= 4,
   'removal of open files': () => process.platform !== 'win32',
+  Kvrocks: () => existsSync(KVROCKS),
   wazero: () => existsSync(join(import.meta.dirname, '../../.ci/go/usr/share/gocode')),
   Wine: () => existsSync(join(import.meta.dirname, '../../.ci/wine/installed')),
   // The tests of test/deploy change an engine, so they never use the one that the environment happens to select.

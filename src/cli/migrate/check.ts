@@ -127,7 +127,7 @@ class KeyCensus {
     this.types.set(type, (this.types.get(type) ?? 0) + 1)
     this.bytes += key.length
     const reader = READERS.get(type)
-    if (reader === undefined) problems.add(`the module type ${type}`)
+    if (reader === undefined) problems.add(`the type ${type}`)
     else if (type === 'string') {
       const length = (await ask(['STRLEN', key])) as number
       this.bytes += length

@@ -50,7 +50,7 @@ async function read(
   const type = String(await ask(['TYPE', key]))
   if (type === 'none') return null
   const reader = READERS.get(type)
-  if (reader === undefined) throw new ReplyError(`unsupported module type ${type}`)
+  if (reader === undefined) throw new ReplyError(`unsupported type ${type}`)
   const digest = new Digest()
   let [pieceCount, itemCount] = [0, 0]
   for await (const piece of reader(ask, key)) {

@@ -6,6 +6,8 @@ export interface ServerInfo {
   readonly fields: Readonly<Record<string, string | undefined>>
   readonly isClusterNode: boolean
   readonly isEpaxos: boolean
+  /** Kvrocks accepts every `SELECT`, and stays in its only database. */
+  readonly ignoresSelect: boolean
   /** Identifies the data set: equal on a primary and its replicas, and on all replicas of an epaxos cluster. */
   readonly replicationId: string | undefined
   /** The databases that have keys; null if this user may not list them. */
@@ -53,6 +55,7 @@ export class Server {
       fields,
       isClusterNode: fields.cluster_enabled === '1',
       isEpaxos: /^# Epaxos/m.test(text),
+      ignoresSelect: fields.kvrocks_version !== undefined,
       replicationId: fields.master_replid,
       databases: /^# Keyspace/m.test(text) ? databases : null,
     }

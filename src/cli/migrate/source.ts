@@ -2,7 +2,7 @@ import { HASH_SLOTS, hashSlotOf, type SlotRange } from '../../store/encoding/has
 import { type Ask, type Login, type Reply, ReplyError } from './connection.ts'
 import { Server, type ServerInfo } from './server.ts'
 
-/** How a Redis Cluster, and a server with fewer databases, refuse `SELECT`. */
+/** How a cluster with one database, and a server with fewer databases, refuse `SELECT`. Valkey 9 can have several. */
 const NO_DATABASE = /not allowed in cluster mode|DB index is out of range/
 
 /** Consecutive hash slots of a Redis Cluster, and the primary that serves them. */
@@ -58,6 +58,7 @@ export class Source {
 
   /** Selects a database at all servers. Resolves with false if the source has no such database. */
   async select(database: number): Promise<boolean> {
+    if (database > 0 && this.shards.some(({ info }) => info.ignoresSelect)) return false
     try {
       await Promise.all(this.shards.map(({ server }) => server.ask(['SELECT', String(database)])))
       return true

@@ -1,4 +1,4 @@
-import type { Ask, Line, Reply } from './connection.ts'
+import { type Ask, type Line, type Reply, ReplyError } from './connection.ts'
 import { type Item, MAX_COUNT, Pager, type Pieces, pairs } from './pieces.ts'
 
 type Fields = { readonly [name: string]: Reply }
@@ -15,6 +15,12 @@ interface Pending {
 
 const MAX_SEQUENCE = 2n ** 64n - 1n
 
+/** The consumer that gets the entries which `XNACK` has released: here, every pending entry needs an owner. */
+const RELEASED = Buffer.from('epaxos:released')
+
+/** Replaces the delivery count 2⁶³ − 1 of `XNACK … FATAL`. It exceeds any limit on retries, and fits in 32 bits. */
+const FATAL_DELIVERIES = 1e9
+
 const item = (command: string, ...args: Line): Item => ({ command, args })
 
 /**
@@ -25,8 +31,12 @@ export async function* readStream(ask: Ask, key: Buffer): Pieces {
   const stream = fieldsOf(await ask(['XINFO', 'STREAM', key, 'FULL', 'COUNT', '1']))
   const lastId = String(stream['last-generated-id'])
   const groups = new Map<Fields, Pending[]>()
-  for (const group of (stream.groups as Reply[]).map(fieldsOf)) {
-    groups.set(group, await readPending(ask, key, group, lastId))
+  // Kvrocks omits the groups here, and with them the delivery times.
+  if (stream.groups === undefined && ((await ask(['XINFO', 'GROUPS', key])) as Reply[]).length > 0) {
+    throw new ReplyError('unsupported consumer groups: XINFO STREAM FULL does not list them')
+  }
+  for (const group of ((stream.groups ?? []) as Reply[]).map(fieldsOf)) {
+    groups.set(group, await readGroup(ask, key, group, lastId))
   }
   // An empty stream can only be created through a consumer group.
   yield [item('XGROUP CREATE', 'unfinished', '0', 'MKSTREAM'), item('XGROUP DESTROY', 'unfinished')]
@@ -89,35 +99,59 @@ async function* withPlaceholders(pieces: AsyncIterable<Entry[]>, ids: readonly s
   yield ids.slice(at).map((id) => ({ id, fields: null }))
 }
 
+/** Reads the pending entries of a group. */
+async function readGroup(ask: Ask, key: Buffer, group: Fields, lastId: string): Promise<Pending[]> {
+  // After XSETID, entries beyond the last ID may be pending. The target then refuses the stream, which is reported.
+  const endId = compareIds(String(group['last-delivered-id']), lastId) > 0 ? '+' : lastId
+  const read = (first: PendingReply | undefined, ...consumer: Line) =>
+    readPending(ask, first, (id, count) => ['XPENDING', key, group.name as Buffer, id, endId, count, ...consumer])
+  // The name of this field depends on the version.
+  const all = await read(((group.pel ?? group.pending) as PendingReply[])[0])
+  if (!group['nacked-count']) return all
+  // A piece that starts with a released entry does not reveal the time, so the others are read again, by consumer.
+  const parts = [all.filter(({ consumer }) => consumer === RELEASED)]
+  for (const { name, pending } of (group.consumers as Reply[]).map(fieldsOf)) {
+    const [first] = pending as [id: Buffer, ms: number, deliveries: number][]
+    parts.push(await read(first && [first[0], name as Buffer, first[1], first[2]], name as Buffer))
+  }
+  return parts.flat().sort((one, other) => compareIds(one.id, other.id))
+}
+
 /**
- * Reads the pending entries of a group. `XINFO` has their delivery times but no cursor, and `XPENDING` has only idle
+ * Reads pending entries from `first` on. `XINFO` has their delivery times but no cursor, and `XPENDING` has only idle
  * times. So each piece starts with an entry whose delivery time is known, which reveals the server's exact time.
  */
-async function readPending(ask: Ask, key: Buffer, group: Fields, lastId: string): Promise<Pending[]> {
-  // The name of this field depends on the version.
-  const [first] = (group.pel ?? group.pending) as PendingReply[]
+async function readPending(
+  ask: Ask,
+  first: PendingReply | undefined,
+  lineOf: (startId: string, count: string) => Line,
+): Promise<Pending[]> {
   if (first === undefined) return []
   const all = [pendingOf(first, first[2])]
   const pager = new Pager(ask)
   // The local clock is used only if the first entry is acknowledged meanwhile.
   let nowMs = Date.now()
-  // After XSETID, entries beyond the last ID may be pending. The target then refuses the stream, which is reported.
-  const endId = compareIds(String(group['last-delivered-id']), lastId) > 0 ? '+' : lastId
   while (true) {
     const known = all.at(-1) as Pending
-    const lineOf = (count: number) => ['XPENDING', key, group.name as Buffer, known.id, endId, String(count + 1)]
-    const { reply, count } = await pager.next<PendingReply[]>(lineOf)
+    const { reply, count } = await pager.next<PendingReply[]>((count) => lineOf(known.id, String(count + 1)))
     for (const entry of reply) {
       const [id, , idleMs] = entry
-      if (String(id) !== known.id) all.push(pendingOf(entry, nowMs - idleMs))
+      if (String(id) !== known.id)
+        all.push(pendingOf(entry, idleMs === -1 && entry[1].length === 0 ? 0 : nowMs - idleMs))
       else if (idleMs >= 0) nowMs = known.deliveredMs + idleMs
     }
     if (reply.length <= count) return all
   }
 }
 
+/** A released entry has no consumer, and the delivery time 0: anyone can claim it at once. */
 function pendingOf([id, consumer, , deliveries]: PendingReply, deliveredMs: number): Pending {
-  return { id: String(id), consumer, deliveredMs, deliveries }
+  return {
+    id: String(id),
+    consumer: consumer.length === 0 && deliveredMs === 0 ? RELEASED : consumer,
+    deliveredMs,
+    deliveries: Number.isSafeInteger(deliveries) ? deliveries : FATAL_DELIVERIES,
+  }
 }
 
 function* groupPieces(group: Fields, pending: readonly Pending[]): Generator<Item[]> {
@@ -125,7 +159,9 @@ function* groupPieces(group: Fields, pending: readonly Pending[]): Generator<Ite
   const read = group['entries-read'] == null ? [] : ['ENTRIESREAD', String(group['entries-read'])]
   yield [item('XGROUP CREATE', name, group['last-delivered-id'] as Buffer, ...read)]
   const consumers = (group.consumers as Reply[]).map((consumer) => fieldsOf(consumer).name as Buffer)
-  yield* inPieces(consumers, (consumer) => item('XGROUP CREATECONSUMER', name, consumer))
+  const hasReleased = pending.some(({ consumer }) => consumer === RELEASED)
+  if (hasReleased && !consumers.some((consumer) => consumer.equals(RELEASED))) consumers.push(RELEASED)
+  yield* inPieces(consumers.sort(Buffer.compare), (consumer) => item('XGROUP CREATECONSUMER', name, consumer))
   yield* inPieces(pending, ({ id, consumer, deliveredMs, deliveries }) => {
     const state = ['TIME', String(deliveredMs), 'RETRYCOUNT', String(deliveries), 'FORCE', 'JUSTID']
     return item('XCLAIM', name, consumer, '0', id, ...state)

@@ -49,6 +49,7 @@ export class Target {
   /** Rejects if the target has no such database. */
   async select(database: number): Promise<void> {
     try {
+      if (database > 0 && this.info.ignoresSelect) throw new ReplyError('Kvrocks has only database 0')
       await Promise.all([this.read, this.write].map((ask) => ask(['SELECT', String(database)])))
     } catch (error) {
       if (!(error instanceof ReplyError)) throw error

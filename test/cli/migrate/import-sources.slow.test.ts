@@ -252,6 +252,25 @@ withRedis('copies pending entries that were deleted or trimmed from their stream
   }
 })
 
+withRedis('a message that XNACK has released can be claimed at once, and the others keep their times', async () => {
+  const source = await startRedis()
+  const ids = Array.from({ length: 600 }, (_, at) => `${at + 1}-0`)
+  await ask(source, ...ids.map((id) => `xadd jobs ${id} a b`), 'xgroup create jobs g 0')
+  await ask(source, 'xreadgroup group g ann count 5 streams jobs >', 'xreadgroup group g zoe streams jobs >')
+  const released = ids.filter((_, at) => at % 50 !== 1)
+  await ask(source, `xnack jobs g fail ids ${released.length} ${released.join(' ')}`, 'xnack jobs g fatal ids 1 3-0')
+  assert.match((await runImport(source.port)).stdout, /^1 keys +copied\n$/)
+  assert.match((await runImport(source.port)).stdout, /^1 keys +equal\n$/)
+  const [summary, fatal, claimed] = await target(
+    'xpending jobs g',
+    'xpending jobs g 3-0 3-0 1',
+    'xautoclaim jobs g eve 3600000 0 count 1000 justid',
+  )
+  assert.match(summary as string, /ann \$1 1 .* epaxos:released \$3 588 .* zoe \$2 11$/)
+  assert.match(fatal as string, / :1000000000$/)
+  assert.match(claimed as string, ' *588 ')
+})
+
 withRedis('a hash field that expires while its hash is read is not copied without its TTL', async () => {
   const source = await startRedis()
   await ask(source, 'hset session name ada code 1234', 'hpexpire session 600000 fields 1 code')
