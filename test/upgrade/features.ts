@@ -93,6 +93,21 @@ function featuresOf(id: string): Feature[] {
       before: /^[1-9]\d*,[a-h],\d$/,
       after: /^0,a,0,b,1,c,2,d,3,e,4,f,5,g,6,h,7$/,
     },
+    {
+      since: 15,
+      setUp: ['set', key('lock'), id],
+      command: ['delex', key('lock'), 'ifeq', id],
+      before: /^-ERR unknown .*command/i,
+      after: /^1$/,
+      effect: [['exists', key('lock')], '0'],
+    },
+    {
+      since: 15,
+      command: ['set', key('unequal'), id, 'ifne', 'other'],
+      before: /^-ERR syntax error/,
+      after: /^OK$/,
+      effect: [['get', key('unequal')], id],
+    },
     { since: NEXT_FORMAT, command: ['attach', key('new'), 'a'], before: /^-ERR unknown .*command/i, after: /^1$/ },
   ]
 }

@@ -52,6 +52,23 @@ const KIB = 1024
 const MIB = 1 << 20
 const KEY_LENGTHS = [KIB, KIB + 1, 8 * KIB, 8 * KIB + 1]
 
+function* comparisons(): Iterable<Words> {
+  for (const condition of ['IFEQ', 'IFNE', 'IFDEQ']) {
+    for (const key of ['missing', 'short', 'paged', 'list']) {
+      for (const operand of ['v', '', 'v'.repeat(MIB)]) {
+        yield* [
+          ['del', 'missing', 'short', 'paged', 'list'],
+          ['set', 'short', 'v'],
+          ['setbit', 'paged', 100_000, 1],
+          ['rpush', 'list', 'v'],
+          ['set', key, 'v', condition, operand, 'get'],
+          ['delex', key, condition, operand],
+        ]
+      }
+    }
+  }
+}
+
 function* longKeys(): Iterable<Words> {
   yield ['set', 'short', 'v', 'px', 100_000]
   for (const length of KEY_LENGTHS) {
@@ -259,6 +276,7 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   ...inEachWay('BITPOS', bitRanges),
   ...inEachWay('ZSCAN', sortedScans),
   ...inEachWay('cursors of SCAN', taggedCursors),
+  ...inEachWay('comparisons of strings', comparisons),
   ...inEachWay('long strings', longStrings),
   ...inEachWay('SORT', sortedStrings),
   'long strings, in opcodes and JSON commands': longStringsOfOpcodes,

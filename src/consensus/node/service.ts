@@ -118,6 +118,10 @@ export class ReplicaService implements Requests {
     return notReady
   }
 
+  get requestTimeoutMs(): number {
+    return this.#runner.requestTimeoutMs
+  }
+
   get isChanging(): boolean {
     return this.#runner.isChanging
   }

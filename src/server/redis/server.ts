@@ -116,10 +116,14 @@ export async function serveRedis(given: Replica | Requests, options: RedisOption
     const what = `invalid singleMaster: must be true or false, got ${JSON.stringify(options.singleMaster)}`
     throw new EpaxosError(ErrorCode.configuration, what)
   }
-  await prepareLua()
+  await prepareLua(storeOf(replica).format)
   const server = new RedisPort(replica, { ...options, secret }, systemRuntime)
   await server.listen()
   return server
+}
+
+function storeOf(replica: Requests): Port['store'] {
+  return localKeys(replica) ?? { format: LATEST_FORMAT }
 }
 
 /**
@@ -180,7 +184,7 @@ export class RedisPort implements Port, RedisServer {
     const logger = guardedLogger(options.logger)
     this.shards = ShardMap.parse(replica.quickStatus().cluster, options.shards)
     this.replica = replica
-    this.store = localKeys(replica) ?? { format: LATEST_FORMAT }
+    this.store = storeOf(replica)
     this.runtime = runtime
     this.sinceMs = runtime.now()
     this.channels = new Channels(runtime, replica.budget, () => this.#flush())
@@ -282,8 +286,8 @@ export class RedisPort implements Port, RedisServer {
       for (const connection of this.#connections.values()) connection.hangUp()
     })
     replica.drain.ports.add(this)
-    this.#notices.start(this.#address, (peer) => {
-      const clients = this.channels.disconnect('published')
+    this.#notices.start(this.#address, (peer, hasEnded) => {
+      const clients = this.channels.disconnect('published', hasEnded)
       if (clients > 0) this.#warn({ peer, clients }, 'disconnected subscribers: messages from a peer may be lost')
     })
   }

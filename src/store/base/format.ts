@@ -20,6 +20,10 @@ export interface Format {
   readonly countsReceivers: boolean
   /** A cursor of `SCAN` may name the member that has issued it. */
   readonly hasTaggedCursors: boolean
+  /** `SET` has the option `IFNE`. */
+  readonly hasSetIfNotEqual: boolean
+  /** The version of Redis that clients and scripts see. Libraries choose their commands by it. */
+  readonly redisVersion: string
 }
 
 /** Never change what this returns for a frozen format. */
@@ -33,6 +37,8 @@ export function formatOf(number: number): Format {
     scansByScore: number >= 14,
     countsReceivers: number >= 14,
     hasTaggedCursors: number >= 15,
+    hasSetIfNotEqual: number >= 15,
+    redisVersion: number >= 15 ? '8.4.0' : '7.0.15',
   }
 }
 

@@ -15,7 +15,7 @@ import { type RespVersion, RespWriter } from '../../../src/store/encoding/resp-w
 import { ALL_ROLES } from '../../../src/store/encoding/roles.ts'
 import type { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 
-const NO_WIRE = { push() {}, close() {}, leave() {} }
+const NO_WIRE = { push() {}, close() {}, leave() {}, dismiss() {} }
 
 /** One client of the Redis port on one state machine: without a cluster, a log or a socket. */
 export class LocalClient {

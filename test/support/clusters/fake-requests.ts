@@ -46,7 +46,8 @@ export class FakeRequests implements Requests {
   readonly isChanging = false
   readonly token = ''
   readonly security = new Security(null, SILENT)
-  readonly budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: 2000 })
+  readonly requestTimeoutMs = 2000
+  readonly budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: this.requestTimeoutMs })
   readonly ageMs = null
   readonly machine = new KeyValueMachine()
   version = '1.2.0'

@@ -61,8 +61,11 @@ export type GroupResponse =
 /** `from` is a member id. `ageMs` is how long the notice has waited at its sender and at relays, without transit. */
 export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number) => void
 
-/** `from` is the id of the member whose notices may have been lost. */
-export type LossListener = (from: number) => void
+/**
+ * `from` is the id of the member whose notices may have been lost. `hasEnded` means that their process has ended, by a
+ * restart or a removal: the loss is at most its last notices.
+ */
+export type LossListener = (from: number, hasEnded: boolean) => void
 
 export type Respond = (response: GroupResponse) => void
 
@@ -269,6 +272,8 @@ export interface Requests {
   readonly security: Security
   /** Every port reserves from it what it holds for its clients. */
   readonly budget: MemoryBudget
+  /** See `ReplicaOptions.requestTimeoutMs`. */
+  readonly requestTimeoutMs: number
   /** The limits on the commands that this replica accepts. */
   readonly maxAllowances: Pick<MaxAllowances, 'limits' | 'set'>
   /** Every port registers here while it is open. */

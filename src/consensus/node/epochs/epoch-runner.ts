@@ -57,6 +57,7 @@ export class EpochRunner {
   readonly node: NodeState
   readonly cluster: ClusterView
   readonly reconfiguration: Reconfiguration
+  readonly requestTimeoutMs: number
   readonly upgrade: Upgrade
   readonly #links: EpochLinks
   readonly #options: EpochRunnerOptions
@@ -76,6 +77,7 @@ export class EpochRunner {
   constructor(given: EpochRunnerOptions<StateMachine>) {
     const options = { ...given, machine: new MachineGate(given.machine), clock: guardedClock(this.#abort, given.clock) }
     this.#options = options
+    this.requestTimeoutMs = options.requestTimeoutMs
     const { identity, machine, journal, clock, logger, upgradeAfterMs: afterMs = UPGRADE_AFTER_MS } = options
     const node = new NodeState(identity)
     const cluster = new ClusterView(node, journal !== null)
@@ -89,7 +91,7 @@ export class EpochRunner {
       memoryBudget: new MemoryBudget(options),
       maxAllowances: new MaxAllowances(options.commandLimits),
       workCredit: new WorkCredit(clock, logger, options.workCredit),
-      notices: new NoticeExchange({ clock, shares, lost: (from) => listeners.noticeLoss.emit(from) }),
+      notices: new NoticeExchange({ clock, shares, lost: (...loss) => listeners.noticeLoss.emit(...loss) }),
       observers: new InstanceObservers(node),
       lagHistory: new LagHistory(),
       drain: new Drain(),

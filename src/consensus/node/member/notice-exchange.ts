@@ -1,7 +1,7 @@
 import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import { MessageType, type Notice, type NoticePosition, type NoticeStatus } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
-import type { BroadcastListener } from '../base/requests.ts'
+import type { BroadcastListener, LossListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import { NoticeLog } from './notice-log.ts'
@@ -29,7 +29,7 @@ export interface NoticeExchangeOptions {
   readonly clock: Pick<Clock, 'now'>
   readonly shares: Pick<ClusterShares, 'noticeBytes' | 'linkBytes'>
   /** Called when notices of this member may have been lost, before any later one of it is delivered. */
-  readonly lost: (origin: number) => void
+  readonly lost: LossListener
 }
 
 /** What the exchange needs from the member of the current epoch. */
@@ -118,12 +118,12 @@ export class NoticeExchange implements TurnPart {
     if (this.#own.start === 0) {
       this.#sinceMs = clock.now()
       // A learner has received no notices.
-      if (members.epoch > 0) for (const { id } of this.#peers.values()) lost(id)
+      if (members.epoch > 0) for (const { id } of this.#peers.values()) lost(id, false)
     }
     for (const [origin, log] of this.#logs) {
       if (rowOf(members, origin) >= 0) continue
       this.#logs.delete(origin)
-      if (log.nextStart === 0) lost(origin)
+      if (log.nextStart === 0) lost(origin, true)
     }
   }
 
@@ -208,7 +208,7 @@ export class NoticeExchange implements TurnPart {
     this.#logs.set(origin, log)
     for (const peer of this.#peers.values()) peer.sent.delete(origin)
     // Unless the previous process is known to have shut down, its last notices may never have been sent.
-    if (start !== (known?.nextStart ?? 1)) this.#options.lost(origin)
+    if (start !== (known?.nextStart ?? 1)) this.#options.lost(origin, true)
     return log
   }
 
@@ -255,7 +255,7 @@ export class NoticeExchange implements TurnPart {
       // The peer's oldest notices are skipped too: under overload it would drop them before it could send them.
       log.skipTo(last, nowMs)
       log.relay = id === origin ? null : { id, sinceMs: nowMs }
-      this.#options.lost(origin)
+      this.#options.lost(origin, false)
     }
   }
 

@@ -2,7 +2,6 @@ import { availableMemory } from '../../../consensus/system/memory.ts'
 import { localKeys } from '../../../store/requests.ts'
 import type { Port } from '../planning/call.ts'
 import type { CommandTotals } from '../state/statistics.ts'
-import { REDIS_VERSION } from './version.ts'
 
 type Section = Readonly<Record<string, string | number>>
 
@@ -39,10 +38,10 @@ function mebibytes(bytes: number): string {
 }
 
 const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
-  server: ({ port, sinceMs, runtime, shards }) => {
+  server: ({ port, sinceMs, runtime, shards, store }) => {
     const seconds = Math.floor((runtime.now() - sinceMs) / 1000)
     return {
-      redis_version: REDIS_VERSION,
+      redis_version: store.format.redisVersion,
       redis_mode: modeOf({ shards }),
       // Redisson derives the size of `long` in Lua's `struct` from this. Ours is that of Linux on every platform.
       os: 'Linux',
@@ -67,6 +66,7 @@ const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
       used_memory_rss: process.memoryUsage.rss(),
       used_memory_peak: statistics.peakBytes,
       used_memory_peak_human: mebibytes(statistics.peakBytes),
+      used_memory_peak_perc: `${((100 * used) / Math.max(statistics.peakBytes, used, 1)).toFixed(2)}%`,
       total_system_memory: system,
       total_system_memory_human: mebibytes(system),
       maxmemory: limit,

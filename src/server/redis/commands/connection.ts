@@ -5,7 +5,6 @@ import type { RespVersion } from '../../../store/encoding/resp-writer.ts'
 import { DEFAULT_USER } from '../../../store/users/users.ts'
 import { clientId, clientLine } from '../admin/clients.ts'
 import { modeOf } from '../admin/info.ts'
-import { REDIS_VERSION } from '../admin/version.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { alone, OK, type Plan, refused, replying, SYNTAX } from '../planning/plan.ts'
 import { container, define } from '../planning/table.ts'
@@ -18,9 +17,7 @@ export const CONNECTION: CommandGroup = {
   name: 'connection',
   commands: [
     define(['ping', -1, 'fast any_user while_subscribed'], ['[message]', 'Returns PONG, or the message.'], ping),
-    define(['echo', 2, 'fast any_user'], ['message', 'Returns the message.'], (call) =>
-      replying((out) => out.bytes(call.bytes(1))),
-    ),
+    define(['echo', 2, 'fast any_user'], ['message', 'Returns the message.'], echo),
     define(
       ['hello', -1, 'fast no_auth sensitive'],
       ['[2 | 3] [AUTH username password] [SETNAME name]', 'Selects the RESP version.'],
@@ -66,12 +63,25 @@ export const CONNECTION: CommandGroup = {
   ],
 }
 
+/** Health checks use `PING` or `ECHO`, so these fail while the replica is not ready. Returns null if they need not. */
+function healthError({ port, isQueued }: RedisCall): RedisError | null {
+  const notReady = isQueued ? null : port.replica.notReady
+  return notReady && new RedisError(`LOADING ${notReady.text}`)
+}
+
+function echo(call: RedisCall): Plan {
+  const error = healthError(call)
+  if (error === null) return replying((out) => out.bytes(call.bytes(1)))
+  // `redis-cli --pipe` waits until it gets its echo, or loses the connection.
+  call.session.wire.dismiss()
+  throw error
+}
+
 function ping(call: RedisCall): Plan {
   if (call.count > 2) throw new RedisError("ERR wrong number of arguments for 'ping' command")
-  const { session, port, isQueued } = call
-  // Health checks use PING.
-  const notReady = isQueued ? null : port.replica.notReady
-  if (notReady !== null) throw new RedisError(`LOADING ${notReady.text}`)
+  const { session } = call
+  const error = healthError(call)
+  if (error !== null) throw error
   return replying((out) => {
     if (call.count === 1 && !session.isSubscriberOnly) return out.status('PONG')
     if (session.isSubscriberOnly) {
@@ -115,7 +125,7 @@ function hello(call: RedisCall): Plan {
     session.name = name
     session.version = out.version = version
     out.map(7)
-    for (const text of ['server', 'redis', 'version', REDIS_VERSION]) out.text(text)
+    for (const text of ['server', 'redis', 'version', call.port.store.format.redisVersion]) out.text(text)
     out.text('proto')
     out.integer(version)
     out.text('id')

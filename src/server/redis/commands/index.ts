@@ -5,7 +5,7 @@ import type { CommandDefinition } from '../../../store/commands/handler/definiti
 import { NameIndex } from '../../../store/commands/name-index.ts'
 import type { CommandGroup, CommandHandler, CommandTable, RedisCall, RedisCommand } from '../planning/call.ts'
 import type { Plan } from '../planning/plan.ts'
-import { container, defineData } from '../planning/table.ts'
+import { container, defineData, isInFormat } from '../planning/table.ts'
 import { RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
 import { ACL } from './acl.ts'
@@ -82,7 +82,7 @@ class AllCommands implements CommandTable {
     if (command !== undefined && command.subcommands.size > 0 && args.length > 1) {
       command = command.subcommands.get(new Arguments('', args).word(1).toLowerCase())
     }
-    return (command?.data?.since ?? 0) > format.number ? undefined : command
+    return command !== undefined && isInFormat(command, format) ? command : undefined
   }
 
   find(args: Args, format: Format = LATEST_FORMAT): RedisCommand {

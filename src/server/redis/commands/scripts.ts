@@ -137,7 +137,7 @@ function load(call: RedisCall): Plan {
   const { sha, name, text } = call.port.scripts.add(call.bytes(1))
   // Compiling may take long, and the connection can yield to the event loop only between replies.
   return replying((out) => {
-    const problem = lua().check(text, name)
+    const problem = lua(call.port.store.format).check(text, name)
     if (problem === null) out.text(sha)
     else out.append(problem)
   })

@@ -8,7 +8,7 @@ import { EVERYTHING, Role } from '../../../store/encoding/roles.ts'
 import { infoOf } from '../admin/info.ts'
 import { type CommandGroup, REPORTED_FLAGS, type RedisCall, type RedisCommand } from '../planning/call.ts'
 import { alone, OK, type Plan, reading, refused, replying } from '../planning/plan.ts'
-import { container, define } from '../planning/table.ts'
+import { container, define, isInFormat } from '../planning/table.ts'
 import { NO_TIME, RedisError } from '../resp/errors.ts'
 import { Statistics } from '../state/statistics.ts'
 import { changeSetting, settingsOf } from './settings.ts'
@@ -47,10 +47,10 @@ export const SERVER: CommandGroup = {
       'Describes commands.',
       [
         define(['count', 1, 'any_user'], ['', 'Counts the commands.'], (call) =>
-          replying((out) => out.integer(call.port.table.commands.length)),
+          replying((out) => out.integer(available(call).length)),
         ),
         define(['list', 1, 'any_user'], ['', 'Lists the command names.'], (call) =>
-          replying((out) => out.texts(call.port.table.commands.map(nameOf))),
+          replying((out) => out.texts(available(call).map(nameOf))),
         ),
         define(['info', -1, 'any_user'], ['[command …]', 'Returns arity, flags and key positions.'], (call) =>
           details(call, 1),
@@ -161,9 +161,13 @@ const nameOf = ({ name }: RedisCommand) => name
 
 /** The commands named by the arguments from `first` on, with null for unknown names; all commands if none is named. */
 function chosen(call: RedisCall, first: number): readonly (RedisCommand | null)[] {
-  const { table } = call.port
-  if (call.count <= first) return table.commands
-  return call.args.slice(first).map((_, at) => table.named(call.text(at + first)) ?? null)
+  if (call.count <= first) return available(call)
+  const named = call.args.slice(first).map((_, at) => call.port.table.named(call.text(at + first)))
+  return named.map((command) => (command !== undefined && isInFormat(command, call.port.store.format) ? command : null))
+}
+
+function available({ port }: RedisCall): readonly RedisCommand[] {
+  return port.table.commands.filter((command) => isInFormat(command, port.store.format))
 }
 
 function details(call: RedisCall, first: number): Plan {

@@ -131,6 +131,7 @@ export class RedisConnection implements Wire {
   #begun: Uint8Array[] = []
   #begunBytes = 0
   #disconnectTimer: Timer | null = null
+  #dismissTimer: Timer | null = null
   /** The rest of the replies of a group, while they wait for the budget. */
   #unwritten: Generator<void, FollowUp | null> | null = null
   /** Whether the next command waits for the budget. */
@@ -139,7 +140,7 @@ export class RedisConnection implements Wire {
   #wantedBytes = 0
   #isPaused = false
   #probeTimer: Timer | null = null
-  /** The stage of the replica's drain, and when replies were last sent during it, in ms. */
+  /** The stage of the replica's drain or of a dismissal, and when replies were last sent during it, in ms. */
   #stage: DrainStage | null = null
   #repliedMs = 0
 
@@ -201,6 +202,7 @@ export class RedisConnection implements Wire {
       // A timer would retain all that the budget has just stopped counting.
       this.#probeTimer?.cancel()
       this.#disconnectTimer?.cancel()
+      this.#dismissTimer?.cancel()
       this.#output.clear()
       this.#guard(() => this.#pipeline.abort())
     })
@@ -320,6 +322,21 @@ export class RedisConnection implements Wire {
     const isIdle = this.#runtime.now() - Math.max(session.lastMs, this.#repliedMs) >= IDLE_MS && this.#isBetweenRequests
     if (session.isClosing || stage === 'all' || (isIdle && stage !== 'workers')) this.#closeWhenIdle()
     return stage === 'workers' && !session.isWorker
+  }
+
+  /** Drains this connection alone. A client that is never between requests is not read in the second half of the time. */
+  dismiss(): void {
+    const { requestTimeoutMs } = this.#options.port.replica
+    const endMs = this.#runtime.now() + requestTimeoutMs
+    const step = () => {
+      const leftMs = endMs - this.#runtime.now()
+      if (!this.#socket.writable) return
+      if (leftMs <= 0) return this.close()
+      this.#dismissTimer = this.#runtime.after(Math.min(IDLE_MS, leftMs), step).unref()
+      this.drain(2 * leftMs > requestTimeoutMs ? 'busy' : 'all')
+    }
+    // The caller may be planning a command of this connection.
+    this.#dismissTimer ??= this.#runtime.after(0, step).unref()
   }
 
   /** Whether the client awaits no reply, and is not in a transaction. */

@@ -1,3 +1,4 @@
+import type { Format } from '../../../store/base/format.ts'
 import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import { type KeyPositions, NO_KEYS } from '../../../store/commands/handler/key-specs.ts'
 import type { CommandHandler, RedisCommand } from './call.ts'
@@ -39,6 +40,11 @@ export function define(
 export function defineData(data: CommandDefinition, run: CommandHandler): RedisCommand {
   const name = data.name.slice(data.name.indexOf('|') + 1)
   return { ...define([name, data.arity, data.flags.join(' '), data.keys], [data.syntax, data.summary], run), data }
+}
+
+/** Whether a cluster of this format has the command. */
+export function isInFormat({ data }: RedisCommand, format: Format): boolean {
+  return data === null || data.since <= format.number
 }
 
 /**

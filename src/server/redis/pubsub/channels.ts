@@ -50,8 +50,8 @@ function bytesOf({ channel, payload, about }: Message): number {
   return 4 * COST_BYTES + channel.length + payload.length + (about?.length ?? 0)
 }
 
-function receives({ isClosing, principal }: RedisSession, about: Uint8Array | null): boolean {
-  return !isClosing && (about === null || principal.roles.has(Role.read, about))
+function receives({ isClosing, hasGap, principal }: RedisSession, about: Uint8Array | null): boolean {
+  return !isClosing && !hasGap && (about === null || principal.roles.has(Role.read, about))
 }
 
 type Payload = Buffer | ((session: RedisSession) => Buffer)
@@ -143,13 +143,15 @@ export class Channels {
   /**
    * Disconnects the subscribers that may have missed messages of this source, which is how Redis clients learn of a
    * loss. Returns their number.
+   * @param isGraceful lets the commands in flight finish, for clients that subscribe on a shared connection
    */
-  disconnect(source: 'published' | 'keyspace'): number {
+  disconnect(source: 'published' | 'keyspace', isGraceful = false): number {
     let count = 0
     for (const kind of KINDS) {
       for (const [name, sessions] of this.#listeners[kind]) {
         const isPublished = kind === 'shardChannels' || (name !== SWITCHED && !ONLY_KEYSPACE.test(name))
-        if (source === 'published' ? isPublished : name.startsWith(KEYSPACE_PREFIX)) count += this.#disconnect(sessions)
+        if (!(source === 'published' ? isPublished : name.startsWith(KEYSPACE_PREFIX))) continue
+        count += isGraceful ? this.#dismiss(sessions) : this.#disconnect(sessions)
       }
     }
     return count
@@ -159,6 +161,16 @@ export class Channels {
     for (const session of sessions) {
       this.leave(session)
       session.wire.close()
+    }
+    return sessions.length
+  }
+
+  /** The subscriptions remain until the connection closes, since they decide the form of some replies. */
+  #dismiss(subscribers: Iterable<RedisSession>): number {
+    const sessions = [...subscribers].filter(({ hasGap }) => !hasGap)
+    for (const session of sessions) {
+      session.hasGap = true
+      session.wire.dismiss()
     }
     return sessions.length
   }

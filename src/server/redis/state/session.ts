@@ -27,6 +27,8 @@ export interface Wire {
   close(): void
   /** Closes the connection gracefully, after the pending output. */
   leave(): void
+  /** Closes the connection between two requests, as a shutdown does, or else after the request timeout. */
+  dismiss(): void
 }
 
 /** What a server knows about one of its clients, besides the socket. */
@@ -61,6 +63,8 @@ export class RedisSession {
   isWorker = false
   /** The replica drains, so the next blocking command closes the connection instead of running. */
   isDismissed = false
+  /** The client may have missed a message. It gets no further one, and its connection closes soon. */
+  hasGap = false
   /** Unblocks the client; null unless it is in a blocking command. */
   endWait: ((why: Woken) => void) | null = null
   lastMs = 0

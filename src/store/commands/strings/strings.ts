@@ -2,7 +2,7 @@ import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
 import { compareMetered } from '../../base/scratch.ts'
 import { type FoundKey, ResultOutcome } from '../../encoding/command-results.ts'
 import { Code, MAX_VALUE_BYTES } from '../../encoding/commands.ts'
-import type { StringValue } from '../../keyspace/paged-string.ts'
+import { isString, type StringValue } from '../../keyspace/paged-string.ts'
 import { NO_INTEGER, ReplyError, SYNTAX } from '../handler/arguments.ts'
 import { type CommandContext, NO_FLOAT } from '../handler/command-context.ts'
 import { addDecimals, addInteger, INFINITE, MAX_NUMBER_LENGTH, replaceValue } from '../handler/counters.ts'
@@ -24,7 +24,7 @@ export const STRINGS: Declarations = {
   },
   set: {
     spec: [-3, writes(1), 'write denyoom'],
-    help: [`key value [NX | XX | IFEQ value] [GET] [${TTL} | KEEPTTL]`, 'Sets a value.'],
+    help: [`key value [NX | XX | IFEQ value | IFNE value] [GET] [${TTL} | KEEPTTL]`, 'Sets a value.'],
     opcode: Code.put,
     countsHitsIf: (call) => call.args.some((_, at) => at > 0 && call.word(at) === 'GET'),
     run: set,
@@ -62,6 +62,12 @@ export const STRINGS: Declarations = {
       replyWithValue(context, key)
       context.keyspace.remove(key.bytes, key.keyStart, key.keyEnd)
     },
+  },
+  delex: {
+    spec: [-2, writes(1), 'write fast deletes'],
+    help: ['key [IFEQ value | IFNE value]', 'Deletes a key, optionally only if it has, or lacks, a value.'],
+    since: 15,
+    run: delEx,
   },
   getex: {
     spec: [-2, writes(1), 'write fast'],
@@ -167,17 +173,23 @@ export const STRINGS: Declarations = {
 
 const MIN_INT64 = -(2n ** 63n)
 
-interface SetOptions {
-  /** `NX`, `XX` or `IFEQ`; empty if the write is unconditional. */
+interface Condition {
+  /** `NX`, `XX`, `IFEQ` or `IFNE`; empty if the write is unconditional. */
   readonly onlyIf: string
-  /** The operand of `IFEQ`; null without that option. */
+  /** The operand of `IFEQ` or `IFNE`; null without these options. */
   readonly expected: Uint8Array | null
+}
+
+interface SetOptions extends Condition {
   readonly returnsOld: boolean
   readonly ttl: TtlChange
 }
 
 const MSETEX_OPTIONS: ReadonlySet<string> = new Set(['NX', 'XX', 'KEEPTTL', ...TTL_OPTIONS.keys()])
-const SET_OPTIONS: ReadonlySet<string> = new Set([...MSETEX_OPTIONS, 'IFEQ', 'GET'])
+const OLD_SET_OPTIONS: ReadonlySet<string> = new Set([...MSETEX_OPTIONS, 'IFEQ', 'GET'])
+const SET_OPTIONS: ReadonlySet<string> = new Set([...OLD_SET_OPTIONS, 'IFNE'])
+
+const isComparison = (option: string) => option === 'IFEQ' || option === 'IFNE'
 
 /** Parses the arguments from `first` on. As in Redis, an option may be repeated, and its last operand counts. */
 function setOptionsOf(context: CommandContext, first: number, allowed: ReadonlySet<string>): SetOptions {
@@ -192,9 +204,9 @@ function setOptionsOf(context: CommandContext, first: number, allowed: ReadonlyS
     const option = context.word(at++)
     if (!allowed.has(option)) throw new ReplyError(SYNTAX)
     if (option === 'GET') returnsOld = true
-    else if (option === 'NX' || option === 'XX' || option === 'IFEQ') onlyIf = exclusive(onlyIf, option)
+    else if (option === 'NX' || option === 'XX' || isComparison(option)) onlyIf = exclusive(onlyIf, option)
     else expiry = exclusive(expiry, option)
-    if (option === 'IFEQ') expected = args[at++] ?? null
+    if (isComparison(option)) expected = args[at++] ?? null
     else if (TTL_OPTIONS.has(option)) ttlAt = at++
   }
   // The last option lacks its operand.
@@ -210,16 +222,16 @@ function exclusive(chosen: string, option: string): string {
   return option
 }
 
-function meetsCondition(context: CommandContext, key: FoundKey, { onlyIf, expected }: SetOptions): boolean {
-  if (key.entry < 0) return onlyIf === '' || onlyIf === 'NX'
+function meetsCondition(context: CommandContext, key: FoundKey, { onlyIf, expected }: Condition): boolean {
+  if (key.entry < 0) return onlyIf !== 'XX' && onlyIf !== 'IFEQ'
   if (expected === null) return onlyIf !== 'NX'
   const value = valueAt(context, key).subarray(0, expected.length + 1)
-  return compareMetered(value, 0, value.length, expected, 0, expected.length) === 0
+  return (compareMetered(value, 0, value.length, expected, 0, expected.length) === 0) === (onlyIf === 'IFEQ')
 }
 
 function set(context: CommandContext): void {
   const { args, out } = context
-  const options = setOptionsOf(context, 1, SET_OPTIONS)
+  const options = setOptionsOf(context, 1, context.keyspace.format.hasSetIfNotEqual ? SET_OPTIONS : OLD_SET_OPTIONS)
   const { returnsOld, expected, ttl } = options
   const key = returnsOld || expected !== null ? findString(context) : findKey(context)
   const isMet = meetsCondition(context, key, options)
@@ -227,6 +239,24 @@ function set(context: CommandContext): void {
   else if (isMet) out.ok()
   else out.nothing()
   if (isMet) putWithTtl(context.keyspace, key, ttl, args[0] as Uint8Array)
+}
+
+/** As in Redis, the condition is checked only if the key exists, and after its type. */
+function delEx(context: CommandContext): void {
+  const { keyspace, args, out } = context
+  if (args.length !== 0 && args.length !== 2) throw new ReplyError("ERR wrong number of arguments for 'delex' command")
+  const key = findKey(context)
+  if (key.entry < 0) return out.integer(0)
+  if (args.length > 0) {
+    if (!isString(keyspace.records, key.entry)) {
+      throw new ReplyError('ERR Key should be of string type if conditions are specified')
+    }
+    const onlyIf = context.word(0)
+    if (!isComparison(onlyIf)) throw new ReplyError('ERR Invalid condition. Use IFEQ or IFNE')
+    if (!meetsCondition(context, key, { onlyIf, expected: args[1] as Uint8Array })) return out.integer(0)
+  }
+  keyspace.remove(key.bytes, key.keyStart, key.keyEnd)
+  out.integer(1)
 }
 
 /** The arguments are the number of keys, their values, and the options. */

@@ -281,8 +281,16 @@ const COMMANDS: { readonly [name: string]: readonly (Draw | string)[] } = {
   persist: [key],
 }
 
+/** The digests of frozen formats depend on the default mix, so later commands appear only in a {@link randomMix}. */
+const LATER: typeof COMMANDS = {
+  'set b': [one('', '1'), maybe(maybe(one('NX', 'XX'))), 'IFNE', one('', '1', member), maybe('GET'), setTtl],
+  'delex a': [maybe(one('IFEQ', 'IFNE'), one('', '1', member))],
+  delex: [key, maybe(one('IFEQ', 'IFNE'), one('', '1', member))],
+}
+
+const ALL = { ...COMMANDS, ...LATER }
 const NAMES = Object.keys(COMMANDS)
-const ON_ANY_KEY = /^(del|rename|renamenx|copy|p?expire(at)?|persist)$/
+const ON_ANY_KEY = /^(del|delex|rename|renamenx|copy|p?expire(at)?|persist)$/
 const STREAMS = /^(x|pexpire x)/
 /** Streams have the most state, so they get most runs. */
 const FAMILIES = [
@@ -290,7 +298,7 @@ const FAMILIES = [
   /^(l|rp|sort l|pexpire l)/,
   /^(s(?!et|ort|tr)|pexpire s)/,
   /^(z|sort z|pexpire z)/,
-  /^(set|get|bit|incr|append|mset|strlen)/,
+  /^(set|get|delex|bit|incr|append|mset|strlen)/,
   /^(pf|pexpire p|setnx|lpush$)/,
   /^/,
   STREAMS,
@@ -304,13 +312,13 @@ const FAMILIES = [
  */
 export function randomMix(random: Random): string[] {
   const family = random.pick(FAMILIES)
-  return NAMES.filter((name) => random.chance(family.test(name) ? 0.8 : ON_ANY_KEY.test(name) ? 0.4 : 0.01))
+  return Object.keys(ALL).filter((name) => random.chance(family.test(name) ? 0.8 : ON_ANY_KEY.test(name) ? 0.4 : 0.01))
 }
 
-/** @param mix the result of {@link randomMix}; by default all commands */
+/** @param mix the result of {@link randomMix}; by default the commands of format 14 */
 export function randomCommand(random: Random, mix: readonly string[] = NAMES): string[] {
   const name = random.pick(mix)
-  const args = drawn(random, COMMANDS[name] ?? [])
+  const args = drawn(random, ALL[name] ?? [])
   if (random.chance(0.01)) args.pop()
   return [...name.split(' '), ...args]
 }

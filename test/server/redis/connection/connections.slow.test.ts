@@ -1,3 +1,4 @@
+import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -6,6 +7,7 @@ import * as assert from 'uvu/assert'
 import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { type RedisOptions, type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
+import { requiring } from '../../../support/requirements.ts'
 import { rejects } from '../../../support/throws.ts'
 import { assertWithin } from '../../../support/time-limits.ts'
 import { withholdTurns } from '../../../support/turns.ts'
@@ -325,6 +327,22 @@ test('a replica that is not ready fails PING, so that a proxy sends its clients 
   const one = client(0)
   await replicas.stop(1)
   await one.untilReply('ping', /^-LOADING no quorum/)
+})
+
+test('it fails ECHO too, except in a transaction, and then closes the connection', async () => {
+  const one = client(0)
+  await one.untilReply('ping', /^-LOADING no quorum/)
+  one.write('multi\r\necho a\r\nexec\r\n')
+  assert.equal(await one.replies(3), ['+OK', '+QUEUED', '*1 $1 a'])
+  assert.match(await one.ask('echo a'), /^-LOADING no quorum/)
+  await until(() => one.isClosed, 'the close')
+})
+
+requiring(test, 'redis-cli')('redis-cli --pipe ends with an error, although it waits for its ECHO', async () => {
+  await client(0).untilReply('ping', /^-LOADING no quorum/)
+  const pipe = spawn('redis-cli', ['-p', `${servers[0]?.port}`, '--pipe', '--pipe-timeout', '0'])
+  pipe.stdin.end('ping\r\n')
+  assert.equal(await once(pipe, 'exit'), [1, null])
 })
 
 test.run()

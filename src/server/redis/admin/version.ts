@@ -1,1 +1,0 @@
-export const REDIS_VERSION = '7.0.15'
