@@ -18,22 +18,16 @@ export const MAX_ROWS: u32 = 16
 export const MAX_KEYS: u32 = 1 << 19
 export const MAX_WORDS: u32 = 1 + 2 * MAX_KEYS
 
-// @ts-ignore: decorator
-@inline
 export function isOpen(): bool {
   return replicas != 0 && !isExhausted
 }
 
-// @ts-ignore: decorator
-@inline
 export function checkInstance(row: u32, slot: f64): i32 {
   if (!isOpen()) return WRONG_ORDER
   if (row >= replicas) return INVALID_ROW
   return isSlot(slot, 1) ? 0 : INVALID_SLOT
 }
 
-// @ts-ignore: decorator
-@inline
 export function checkVector(vector: usize): i32 {
   if (!isOpen()) return WRONG_ORDER
   for (let row: u32 = 0; row < replicas; ++row) {
@@ -43,15 +37,11 @@ export function checkVector(vector: usize): i32 {
 }
 
 /** Checks the footprint of `words` words in an area that has room for `areaWords`. */
-// @ts-ignore: decorator
-@inline
 export function checkFootprint(area: usize, areaWords: u32, words: u32): i32 {
   if (!(words & 1) || words > areaWords) return INVALID_SIZE
   return (load<u32>(area) & 0x7fff_ffff) > words >> 1 ? INVALID_FOOTPRINT : 0
 }
 
-// @ts-ignore: decorator
-@inline
 function isSlot(slot: f64, min: f64): bool {
   return slot >= min && slot <= f64.MAX_SAFE_INTEGER && floor(slot) == slot
 }

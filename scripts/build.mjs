@@ -78,8 +78,8 @@ async function buildCode(folder) {
   mkdirSync(join(folder, 'pages'))
   writeFileSync(join(folder, 'pages/live.html'), live)
   writeFileSync(join(folder, 'pages/playground.html'), playground)
-  const [, base64] = /engineWasm: string =\s+'(.+)'/.exec(readFileSync(engine, 'utf8'))
-  writeFileSync(join(folder, 'engine.wasm'), Buffer.from(base64, 'base64'))
+  const [, hex] = /engineWasm: string =\s+'(.+)'/.exec(readFileSync(engine, 'utf8'))
+  writeFileSync(join(folder, 'engine.wasm'), Buffer.from(hex, 'hex'))
   cpSync(join(root, 'src/core/engine/generated/engine-vectors.json'), join(folder, 'engine-vectors.json'))
 }
 

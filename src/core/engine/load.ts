@@ -48,7 +48,8 @@ function embeddedModule(): Promise<WebAssembly.Module> {
 
 async function compile(): Promise<WebAssembly.Module> {
   try {
-    return await WebAssembly.compile(Uint8Array.from(atob(engineWasm), (character) => character.charCodeAt(0)))
+    const byteAt = (_: unknown, at: number) => Number.parseInt(engineWasm.slice(2 * at, 2 * at + 2), 16)
+    return await WebAssembly.compile(Uint8Array.from({ length: engineWasm.length / 2 }, byteAt))
   } catch (cause) {
     const why = `failed to compile the WebAssembly engine on this platform: ${(cause as Error).message}`
     const remedy =

@@ -15,7 +15,7 @@ import { CALL_NAMES, firstDifference, type Vectors, vectorsText } from './vector
 
 const test = suite('engine: the interface for other hosts')
 
-const MODULE = new WebAssembly.Module(Buffer.from(engineWasm, 'base64'))
+const MODULE = new WebAssembly.Module(Buffer.from(engineWasm, 'hex'))
 const TEXT = readFileSync(createRequire(import.meta.url).resolve('epaxos/engine-vectors.json'), 'utf8')
 const VECTORS = JSON.parse(TEXT) as Vectors
 const PAGE = readFileSync(new URL('../../../docs/engine-abi.md', import.meta.url), 'utf8')

@@ -95,7 +95,7 @@ for (const { name, open } of engines) {
 
 backlog('wasm: memory does not grow while a window moves on', async () => {
   await loadEngine({ replicas: 3 })
-  const module = await WebAssembly.compile(Uint8Array.from(atob(engineWasm), (character) => character.charCodeAt(0)))
+  const module = await WebAssembly.compile(Buffer.from(engineWasm, 'hex'))
   const wasm = new WebAssembly.Instance(module, engineImports).exports as unknown as EngineExports
   const engine = new WasmEngine(() => wasm, 3)
   let settled = 0
@@ -110,7 +110,7 @@ backlog('wasm: memory does not grow while a window moves on', async () => {
 })
 
 backlog('wasm: an engine that gets no more memory throws an error with a code', async () => {
-  const module = await WebAssembly.compile(Uint8Array.from(atob(engineWasm), (character) => character.charCodeAt(0)))
+  const module = await WebAssembly.compile(Buffer.from(engineWasm, 'hex'))
   const wasm = new WebAssembly.Instance(module, engineImports).exports as unknown as EngineExports
   const engine = new WasmEngine(() => wasm, 3)
   // Grows the memory to its maximum, which takes address space but no physical memory.

@@ -9,7 +9,7 @@ export interface EngineMaker {
   readonly make: (replicas: number) => Engine
 }
 
-const compiled = new WebAssembly.Module(Uint8Array.from(atob(engineWasm), (character) => character.charCodeAt(0)))
+const compiled = new WebAssembly.Module(Buffer.from(engineWasm, 'hex'))
 
 export const referenceEngine: EngineMaker = { kind: 'reference', make: (replicas) => new ReferenceEngine(replicas) }
 

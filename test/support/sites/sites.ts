@@ -7,7 +7,6 @@ import type { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runne
 import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { prepareLua } from '../../../src/server/redis/scripting/lua.ts'
 import type { RedisOptions, RedisPort } from '../../../src/server/redis/server.ts'
-import { LATEST_FORMAT } from '../../../src/store/base/format.ts'
 import {
   type PausableCluster,
   type PausableOptions,
@@ -169,7 +168,7 @@ export async function withSites(
     ...others
   }: SitesOptions = {},
 ): Promise<void> {
-  await prepareLua(LATEST_FORMAT)
+  await prepareLua()
   const machines: KeyValueStore[] = []
   const machineOf = (id: number, process: SimulatedProcess) => {
     machines[id] = storeOf(id, process)

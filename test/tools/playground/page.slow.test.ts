@@ -16,7 +16,7 @@ const PAGE = new URL('../../../dist/pages/playground.html', import.meta.url)
 const html = readFileSync(PAGE, 'utf8')
 
 test('it has the engine of the replicas, byte for byte', () => {
-  const [, found = ''] = /["'`](AGFzbQ[\w+/=]+)["'`]/.exec(html) ?? []
+  const [, found = ''] = /["'`](0061736d[0-9a-f]+)["'`]/.exec(html) ?? []
   assert.is(found, engineWasm)
 })
 
