@@ -1,4 +1,4 @@
-/** The clusters and loads that the parts `cluster` and `curves` measure. Each differs from the base in one parameter. */
+/** The clusters and loads of the parts `cluster` and `curves`. Each differs from the base in one parameter. */
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../../src/consensus/storage/journal.ts'
 import { WARM_SECONDS } from '../harness/part.ts'
 import { type LoadResult, loadOn, startReplicas } from '../harness/replicas.ts'

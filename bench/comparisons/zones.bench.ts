@@ -27,7 +27,7 @@ const EVENTS = { rate: 200, seconds: 8, longSeconds: 25 }
 const FULL = { runs: 3, seconds: 3 }
 const SMOKE = { runs: 1, seconds: 0.3 }
 
-/** This version of Node.js, in a form that loads uWebSockets.js. On Debian 12, Node.js 24 needs a newer glibc for it. */
+/** This version of Node.js, in a form that loads uWebSockets.js. On Debian 12, Node.js 24 needs a newer glibc. */
 const UWS_NODE = [process.execPath, join(ROOT, '.ci/nodes/24-uws/bin/node')].find(
   (node) =>
     `${spawnSync(node, ['--require', 'uWebSockets.js', '--print', 'process.version'], { cwd: ROOT }).stdout}` ===

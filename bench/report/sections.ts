@@ -53,7 +53,7 @@ const SECTIONS: Readonly<Record<string, (tables: PartResult['tables']) => Sectio
   }),
   skew: ({ distribution = [] }) => ({
     title: 'Skew against the share of writes, at five sites',
-    text: 'Whole replicas on virtual time. Each line is the distribution of the latency of reads and writes at one site.',
+    text: 'Whole replicas on virtual time. Each line is the distribution of the latency of requests at one site.',
     charts: skewCharts(distribution),
   }),
   curves: ({ curves = [] }) => ({
