@@ -5,7 +5,7 @@ import { readStream } from './streams.ts'
 
 type Reader = (ask: Ask, key: Buffer) => Pieces
 
-/** The reader for each reply of `TYPE`. Arrays and the types of modules have none. A reader rejects on an error reply. */
+/** The reader for each reply of `TYPE`. Arrays and module types have none. A reader rejects on an error reply. */
 export const READERS: ReadonlyMap<string, Reader> = new Map([
   ['string', readString],
   ['list', readList],

@@ -109,12 +109,14 @@ async function readGroup(ask: Ask, key: Buffer, group: Fields, lastId: string): 
   const all = await read(((group.pel ?? group.pending) as PendingReply[])[0])
   if (!group['nacked-count']) return all
   // A piece that starts with a released entry does not reveal the time, so the others are read again, by consumer.
-  const parts = [all.filter(({ consumer }) => consumer === RELEASED)]
+  const exact = new Map<string, Pending>()
   for (const { name, pending } of (group.consumers as Reply[]).map(fieldsOf)) {
     const [first] = pending as [id: Buffer, ms: number, deliveries: number][]
-    parts.push(await read(first && [first[0], name as Buffer, first[1], first[2]], name as Buffer))
+    const owned = await read(first && [first[0], name as Buffer, first[1], first[2]], name as Buffer)
+    for (const entry of owned) exact.set(entry.id, entry)
   }
-  return parts.flat().sort((one, other) => compareIds(one.id, other.id))
+  // An entry may have been released or claimed meanwhile, so only the first pass decides which ones are pending.
+  return all.map((entry) => exact.get(entry.id) ?? entry)
 }
 
 /**

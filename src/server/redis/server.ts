@@ -116,14 +116,10 @@ export async function serveRedis(given: Replica | Requests, options: RedisOption
     const what = `invalid singleMaster: must be true or false, got ${JSON.stringify(options.singleMaster)}`
     throw new EpaxosError(ErrorCode.configuration, what)
   }
-  await prepareLua(storeOf(replica).format)
+  await prepareLua()
   const server = new RedisPort(replica, { ...options, secret }, systemRuntime)
   await server.listen()
   return server
-}
-
-function storeOf(replica: Requests): Port['store'] {
-  return localKeys(replica) ?? { format: LATEST_FORMAT }
 }
 
 /**
@@ -184,7 +180,7 @@ export class RedisPort implements Port, RedisServer {
     const logger = guardedLogger(options.logger)
     this.shards = ShardMap.parse(replica.quickStatus().cluster, options.shards)
     this.replica = replica
-    this.store = storeOf(replica)
+    this.store = localKeys(replica) ?? { format: LATEST_FORMAT }
     this.runtime = runtime
     this.sinceMs = runtime.now()
     this.channels = new Channels(runtime, replica.budget, () => this.#flush())

@@ -4,6 +4,9 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { Ask } from '../../../src/cli/migrate/connection.ts'
+import { Server } from '../../../src/cli/migrate/server.ts'
+import { readStream } from '../../../src/cli/migrate/streams.ts'
 import { connect } from '../../../src/client/index.ts'
 import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
@@ -269,6 +272,23 @@ withRedis('a message that XNACK has released can be claimed at once, and the oth
   assert.match(summary as string, /ann \$1 1 .* epaxos:released \$3 588 .* zoe \$2 11$/)
   assert.match(fatal as string, / :1000000000$/)
   assert.match(claimed as string, ' *588 ')
+})
+
+withRedis('a message that is released while its group is read stays pending', async () => {
+  const source = await startRedis()
+  await ask(source, ...[1, 2, 3].map((id) => `xadd jobs ${id}-0 a b`), 'xgroup create jobs g 0')
+  await ask(source, 'xreadgroup group g ann streams jobs >', 'xnack jobs g fail ids 1 1-0')
+  const server = await Server.open(new URL(`redis://127.0.0.1:${source.port}`), {})
+  const releasing: Ask = async (line) => {
+    if (String(line.at(-1)) === 'ann') await ask(source, 'xnack jobs g fail ids 1 3-0')
+    return server.ask(line)
+  }
+  const claimed = []
+  for await (const items of readStream(releasing, Buffer.from('jobs'))) {
+    claimed.push(...items.filter(({ command }) => command === 'XCLAIM').map(({ args }) => args[3]))
+  }
+  server.close()
+  assert.equal(claimed, ['1-0', '2-0', '3-0'])
 })
 
 withRedis('a hash field that expires while its hash is read is not copied without its TTL', async () => {

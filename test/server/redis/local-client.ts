@@ -40,7 +40,7 @@ export class LocalClient {
       channels: { isEmpty: true },
       shards,
       runtime: systemRuntime,
-      replica: { machine: store, budget: { limitBytes: Number.POSITIVE_INFINITY } },
+      replica: { machine: store, notReady: null, budget: { limitBytes: Number.POSITIVE_INFINITY } },
       scripts: new ScriptCache(),
     }
     this.#context = { session: this.#session, port: port as never as Port, isFirst: true, isQueued: false }

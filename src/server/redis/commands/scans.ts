@@ -50,8 +50,8 @@ function readStep(
 
 /**
  * A scan needs a state with every write that was acknowledged before its first step. A member that has issued a cursor
- * has had such a state, so it tags its cursors, and reads locally if it gets one back. The tag is the id and not the
- * row, which members of two epochs may share.
+ * has had such a state, so it tags its cursors, and reads locally if it gets one back. The tag is its id, which no
+ * member of another epoch shares.
  */
 export function scan(call: RedisCall): Plan {
   const { session, port } = call

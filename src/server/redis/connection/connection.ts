@@ -324,7 +324,7 @@ export class RedisConnection implements Wire {
     return stage === 'workers' && !session.isWorker
   }
 
-  /** Drains this connection alone. A client that is never between requests is not read in the second half of the time. */
+  /** Drains this connection alone. In the second half of the time, no further request is read. */
   dismiss(): void {
     const { requestTimeoutMs } = this.#options.port.replica
     const endMs = this.#runtime.now() + requestTimeoutMs

@@ -1,4 +1,4 @@
-import type { Format } from '../../../store/base/format.ts'
+import { BASELINE_FORMAT, type Format, LATEST_FORMAT } from '../../../store/base/format.ts'
 import { Interpreter } from '../../../store/scripting/lua/interpreter.ts'
 import { compileLua } from '../../../store/scripting/lua/memory.ts'
 
@@ -16,7 +16,8 @@ export function lua({ redisVersion }: Format): Interpreter {
 }
 
 /** Initializes Lua ahead of the first script: that takes about 20 ms, too long for a turn of a replica. */
-export async function prepareLua(format: Format): Promise<void> {
+export async function prepareLua(): Promise<void> {
   await compileLua()
-  lua(format)
+  // The format of the cluster is not known yet, and can change.
+  for (const format of [BASELINE_FORMAT, LATEST_FORMAT]) lua(format)
 }

@@ -1,4 +1,3 @@
-import { LATEST_FORMAT } from '../../base/format.ts'
 import { meter } from '../../base/meter.ts'
 import { keyOfName, SCRIPT_ENTRY_BYTES } from '../script-texts.ts'
 import { ScriptHost, type ScriptInput } from './host.ts'
@@ -75,7 +74,7 @@ export class Interpreter {
   #keptBytes = 0
 
   /** @param redisVersion what scripts see as `redis.REDIS_VERSION` */
-  constructor(redisVersion = LATEST_FORMAT.redisVersion) {
+  constructor(redisVersion: string) {
     const { lua } = this.#memory
     const stack = this.#stack
     this.#L = stack.L = lua.luaL_newstate()
