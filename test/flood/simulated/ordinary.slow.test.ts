@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Site, Sites } from '../../support/sites/sites.ts'
+import { some } from '../../support/volumes.ts'
 import type { CrowdPlan } from '../crowd.ts'
 import { SimulatedCrowd } from './crowd.ts'
 import { withBusySites } from './flood.ts'
@@ -64,11 +65,15 @@ for (const [disk, syncMs] of [
   ['a normal disk', 0],
   ['a slow disk', 30],
 ] as const) {
-  for (const [what, open, perSecond] of [
-    ['a shared connection', shared, 800],
-    ['a shared connection that sends batches', batched, 500],
-    ['a shared connection with values of 30 kB', (site: Site) => shared(site, 30_000), 60],
-  ] as const) {
+  for (const [what, open, perSecond] of some(
+    'open loops',
+    [
+      ['a shared connection', shared, 800],
+      ['a shared connection that sends batches', batched, 500],
+      ['a shared connection with values of 30 kB', (site: Site) => shared(site, 30_000), 60],
+    ] as const,
+    1,
+  )) {
     test(`${what} keeps up, on ${disk}`, () =>
       withBusySites(1, async (cluster) => {
         cluster.addedSyncMs.fill(syncMs)
@@ -97,13 +102,15 @@ test('a shared connection keeps up beside loaders whose input is all over a seco
 
 const ONE = { ...LOADERS, connections: 1, depth: 2000 } as const
 
-for (const [what, start] of Object.entries<(site: Site) => CrowdPlan | string>({
+const NEIGHBOURS = Object.entries<(site: Site) => CrowdPlan | string>({
   'a blocked client': () => `blpop nothing 0.5\r\n${'set k0 x\r\n'.repeat(200)}`.repeat(100),
   'a client that does not read': () => ({ ...ONE, request: 'get', size: 200_000, client: 'never reads' }),
   'a deep pipeline of expensive reads': () => ({ ...ONE, request: 'smembers' }),
   'an endless stream of writes': () => 'set k0 x\r\n'.repeat(500_000),
   'an endless stream of PING': () => 'ping\r\n'.repeat(100_000),
-})) {
+})
+
+for (const [what, start] of some('neighbours of an open loop', NEIGHBOURS, 1)) {
   // Input of a second is as old as any. A call in a batch also waits for the batch before it.
   for (const [whom, open, boundMs] of [
     ['single commands', shared, 2000],

@@ -4,7 +4,7 @@ import type { Detector, Mutant } from '../mutant.ts'
 const TRANSFERS_FILE = 'consensus/node/member/transfers.ts'
 const LIVENESS_FILE = 'core/protocol/liveness.ts'
 
-const SLOW_LINKS: Detector = { by: 'test', file: 'simulator/cost/large-values.slow.test.ts' }
+const SLOW_LINKS: Detector = { by: 'test', file: 'simulator/cost/large-values.slow.test.ts', isFull: true }
 const EARLY_FOOTPRINTS: Detector = { by: 'test', file: 'core/protocol/large-batches.test.ts' }
 
 function mutant(name: string, patch: Patch, detector = SLOW_LINKS): Mutant {

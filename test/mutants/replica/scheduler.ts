@@ -10,7 +10,10 @@ function mutant(name: string, from: string, to: string, file = 'scheduler.ts'): 
 
 /** Returns a mutant that an ordinary application notices. */
 function ordinary(name: string, from: string, to: string, file: string): Mutant {
-  return { ...mutant(name, from, to, file), detector: { by: 'test', file: 'flood/simulated/ordinary.slow.test.ts' } }
+  return {
+    ...mutant(name, from, to, file),
+    detector: { by: 'test', file: 'flood/simulated/ordinary.slow.test.ts', isFull: true },
+  }
 }
 
 /** Defects after which a crowd starves other connections, or loaders slow down an application. */

@@ -1,4 +1,5 @@
 import { suite } from 'uvu'
+import { some } from '../../support/volumes.ts'
 import { checkLargeValues, type LargeValues } from './large-values.ts'
 
 const test = suite('large values on slow links')
@@ -17,6 +18,8 @@ const CASES: Readonly<Record<string, Partial<LargeValues>>> = {
   'a value is sent again after its link was reset': { fault: 'reset' },
 }
 
-for (const [title, changes] of Object.entries(CASES)) test(title, () => checkLargeValues({ ...TOKYO, ...changes }))
+for (const [title, changes] of some('large values on slow links', Object.entries(CASES), 4)) {
+  test(title, () => checkLargeValues({ ...TOKYO, ...changes }))
+}
 
 test.run()

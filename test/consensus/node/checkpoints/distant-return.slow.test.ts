@@ -132,7 +132,7 @@ const CASES: readonly (readonly [title: string, maxRatio: number, Return])[] = [
   ['when the responder fails', 0.8, { writes: 8000, halfway: ({ network }) => network.cut(0, FAR, 'silent') }],
 ]
 
-for (const [title, maxRatio, how] of [...CASES.slice(0, 1), ...some('distant returns', CASES.slice(1), 2)]) {
+for (const [title, maxRatio, how] of [...CASES.slice(0, 1), ...some('distant returns', CASES.slice(1), 1)]) {
   test(`${title}, it takes at most ${maxRatio} times as long as with single Asks`, async () => {
     const [single, several] = [await measure(14, how), await measure(15, how)]
     const figures = JSON.stringify({ single, several })

@@ -118,6 +118,13 @@ test('30 concurrent KEYS keep no object for each of 100,000 keys', () =>
     for (let from = 100_000; from < 200_000; from += 5000) {
       await writer.call('mset', ...Array.from({ length: 5000 }, (_, at) => [`${from + at}`, '']).flat())
     }
+    // The later steps are local reads. If they took no time, each KEYS would end in the turn in which it begins.
+    const { queries } = site.machine
+    const evaluate = queries.evaluate.bind(queries)
+    queries.evaluate = (...call) => {
+      site.process.blocks(1)
+      evaluate(...call)
+    }
     const [before, clients] = [heapBytes(), crowd(30, 'keys *\r\n')]
     // Each step of a scan is one query, for about 1,000 keys. The first quarter of them shows the cost per key.
     while (site.runner.requests.responses.metrics.done < 30 * 25) await sleep(0.1)
