@@ -96,7 +96,8 @@ function isDeletion(bytes: Uint8Array, start: number, end: number, format: Forma
   const code = bytes[start]
   if (code !== Code.data) return code === Code.delete || code === Code.deleteExpired
   const definition = definitionAt(bytes, start)
-  if (definition?.deletesIf === undefined) return definition?.onlyDeletes === true
+  if (definition === undefined || definition.since > format.number) return false
+  if (definition.deletesIf === undefined) return definition.onlyDeletes
   const keyStart = start + ITEM_HEADER_BYTES
   const command = readDataCommand(bytes, keyStart, keyStart + readU16(bytes, start + 2), end, format)
   return command !== null && definition.deletesIf(new Arguments(definition.name, command.args))
