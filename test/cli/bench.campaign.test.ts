@@ -88,7 +88,8 @@ test('runs beside different members share no keys, announce them, and --clean de
     await bench(0, '--conflicts', '100', '--warmup', '0', '--seconds', '0.2')
     await fetch(`${cluster.url(0)}/kv/ownkkkkk`, { method: 'PUT', body: 'stays' })
     assert.is((await bench(1, '--clean')).code, 0)
-    assert.equal(((await (await fetch(`${cluster.url(2)}/keys`)).json()) as { keys: string[] }).keys, ['ownkkkkk'])
+    const { keys } = (await (await fetch(`${cluster.url(2)}/keys`)).json()) as { keys: unknown[] }
+    assert.equal(keys, [{ key: 'ownkkkkk' }])
   }))
 
 test('a paced lane keeps sending without responses, and counts its own delay as latency', async () => {
