@@ -9,6 +9,18 @@ permissions:
   contents: read
 
 jobs:
+  dependencies:
+    name: npm audit and npm outdated
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    container: node:20-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: npm ci --no-audit --no-fund
+      # It exits with 1 whenever a newer version exists, which is no failure.
+      - run: npm outdated || true
+      - run: npm audit
+
   campaign:
     name: npm run ${{ matrix.script }}, on Node ${{ matrix.node }}
     runs-on: ubuntu-24.04

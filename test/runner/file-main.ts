@@ -7,6 +7,7 @@
  */
 import { writeSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'
+import { recordCoverage } from '../coverage/record.ts'
 import type { TestEvent } from '../support/events.ts'
 import { tierOf } from './selection.ts'
 import { useSteadyTime } from './steady-time.ts'
@@ -29,6 +30,7 @@ const [, , file = '', module = file] = process.argv
 // This process may run without the loader, but TypeScript programs that a test starts need it.
 process.execArgv = ['--import', new URL('../../scripts/typescript.mjs', import.meta.url).href]
 if (tierOf(file) === 'fast') useSteadyTime()
+if (process.env.EPAXOS_COVERAGE) recordCoverage(process.env.EPAXOS_COVERAGE)
 // Tests report volumes in tight loops, so those are summed and sent at the end.
 const volumes = new Map<string, number>()
 globalThis.EPAXOS_ON_TEST_EVENT = (event) => {

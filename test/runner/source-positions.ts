@@ -3,7 +3,7 @@
  * every file, also one that prints no stack trace, more CPU time than most tests take.
  */
 import { readFileSync } from 'node:fs'
-import { SourceMap } from 'node:module'
+import { SourceMap, type SourceMapPayload } from 'node:module'
 import { fileURLToPath } from 'node:url'
 
 const POSITION = /(file:\/\/\S+\/build\/typescript\/[\w-]+\.js):(\d+):(\d+)/g
@@ -24,9 +24,14 @@ export function withSourcePositions(output: string): string {
 /** Returns null for a bundle that is gone, such as one of a temporary copy of the project. */
 function sourceMapOf(bundle: string): SourceMap | null {
   try {
-    const [, base64 = ''] = INLINE_MAP.exec(readFileSync(new URL(bundle), 'utf8')) ?? []
-    return new SourceMap(JSON.parse(Buffer.from(base64, 'base64').toString()))
+    return new SourceMap(inlineSourceMap(readFileSync(new URL(bundle), 'utf8')))
   } catch {
     return null
   }
+}
+
+/** Returns the source map at the end of the text of a bundle. Throws if there is none. */
+export function inlineSourceMap(text: string): SourceMapPayload {
+  const [, base64 = ''] = INLINE_MAP.exec(text) ?? []
+  return JSON.parse(Buffer.from(base64, 'base64').toString())
 }

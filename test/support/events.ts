@@ -2,7 +2,8 @@
 export type TestEvent =
   | { readonly kind: 'defined' }
   | { readonly kind: 'started'; readonly title: string }
-  | { readonly kind: 'threw'; readonly title: string; readonly message: string }
+  /** `syscall` names the system call that failed, if that is what the test threw. */
+  | { readonly kind: 'threw'; readonly title: string; readonly message: string; readonly syscall?: string }
   | { readonly kind: 'skipped'; readonly title: string; readonly missing: readonly string[] }
   | { readonly kind: 'volume'; readonly name: string; readonly count: number }
   | FileResult

@@ -35,7 +35,8 @@ function reported(title: string, act: Callback): Callback {
     try {
       await act(context)
     } catch (error) {
-      report({ kind: 'threw', title, message: error instanceof Error ? error.message : inspect(error) })
+      const { message, syscall } = (error instanceof Error ? error : new Error(inspect(error))) as NodeJS.ErrnoException
+      report({ kind: 'threw', title, message, ...(syscall !== undefined && { syscall }) })
       throw error instanceof Error ? error : new Error(`thrown was no Error, but ${inspect(error)}`)
     }
   }

@@ -47,7 +47,8 @@ async function importSources<Exports>(folder: string, paths: readonly string[]):
 }
 
 /**
- * Builds a commit with its own scripts and dependencies, unless `build/commits` has it already.
+ * Builds a commit with its own scripts and dependencies, unless `build/commits` has it already. Processes may do so
+ * concurrently: a build appears there only when it is complete, and the first one stays.
  *
  * @param commit a full hash
  * @throws Error if the commit is not an ancestor of `HEAD`, as in a shallow clone
@@ -56,8 +57,10 @@ export function buildOf(commit: string): Build {
   if (spawnSync('git', ['merge-base', '--is-ancestor', commit, 'HEAD'], { cwd: ROOT }).status !== 0)
     throw new Error(`commit ${commit} not found in the history of HEAD: use a full clone, or run git fetch --unshallow`)
   const folder = join(ROOT, 'build/commits', commit)
-  if (KEPT.every((name) => existsSync(join(folder, name)))) return buildIn(folder)
-  rmSync(folder, { recursive: true, force: true })
+  if (existsSync(folder)) {
+    if (KEPT.every((name) => existsSync(join(folder, name)))) return buildIn(folder)
+    rmSync(folder, { recursive: true, force: true })
+  }
   mkdirSync(dirname(folder), { recursive: true })
   const fresh = mkdtempSync(`${folder}-`)
   try {
@@ -70,6 +73,8 @@ export function buildOf(commit: string): Build {
       if (!KEPT.includes(name)) rmSync(join(fresh, name), { recursive: true })
     }
     renameSync(fresh, folder)
+  } catch (error) {
+    if (!existsSync(folder)) throw error
   } finally {
     rmSync(fresh, { recursive: true, force: true })
   }

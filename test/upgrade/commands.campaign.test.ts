@@ -15,7 +15,7 @@ import { Commands } from '../consensus/execution/drawn-commands.ts'
 import { randomCommand, randomMix } from '../server/redis/compatibility/random-commands.ts'
 import { Programs } from '../store/scripting/lua/programs.ts'
 import { freshSeed, Random } from '../support/random.ts'
-import { requiring } from '../support/requirements.ts'
+import { isAvailable, requiring } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
 import { buildOf } from './builds.ts'
 import { RELEASE_COMMITS } from './commits.ts'
@@ -24,6 +24,9 @@ import { ObservedStore, OWN_PARTS, type Parts, partsOf } from './observed-store.
 
 const test = suite('the store of a release and that of the working tree')
 const withGit = requiring(test, 'git')
+
+// A release that fails to build fails this hook. In a test, it would pass for the detection of a mutant.
+if (isAvailable('git')) test.before(() => Object.values(RELEASE_COMMITS).forEach(buildOf))
 
 const seed = freshSeed()
 

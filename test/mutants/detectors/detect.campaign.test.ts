@@ -41,6 +41,14 @@ test('a patch that names an undefined variable does not count as killed', async 
   assert.match(`${result}`, /invalid patch: .*missing is not defined/)
 })
 
+test('a failed system call does not count as killed', async () => {
+  const from = 'export function quorums('
+  const to = "export const quorums = () => process.chdir('missing')\nfunction replaced("
+  const patches = [{ file: 'core/protocol/quorums.ts', from, to }]
+  const result = await detect({ name: '', patches, detector: RECOVERY_TEST }, 1).catch((error) => error)
+  assert.match(`${result}`, /a system call failed, and no check: .*ENOENT/)
+})
+
 test('no opening of the model checker violates anything by itself', () => {
   const names = Object.keys(OPENINGS).filter((opening) => opening !== 'seven')
   for (const name of names) {

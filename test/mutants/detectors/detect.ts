@@ -64,7 +64,10 @@ async function run(directory: string, flags: readonly string[], minutes: number)
   return { text, found: code === 1 }
 }
 
-/** Runs a test file up to its first failing test. A file that crashes or hangs proves nothing. */
+/**
+ * Runs a test file up to its first failing test. A crash, a hang, a failed hook and a failed system call prove nothing,
+ * because the machine may have caused them.
+ */
 async function tested(
   file: string,
   directory: string,
@@ -95,9 +98,15 @@ async function tested(
       const event = JSON.parse(line) as TestEvent
       if (event.kind === 'started') started++
       const effort = `${started} tests`
-      if (event.kind === 'threw')
-        return { killed: true, verdict: `${event.title}: ${event.message.split('\n')[0]}`, effort }
-      if (event.kind === 'finished') return { killed: false, verdict: 'no test fails', effort }
+      if (event.kind === 'threw') {
+        const verdict = `${event.title}: ${event.message.split('\n')[0]}`
+        if (event.syscall !== undefined) throw new Error(`a system call failed, and no check: ${verdict}`)
+        return { killed: true, verdict, effort }
+      }
+      if (event.kind === 'finished') {
+        if (event.failed > 0) throw new Error('a hook failed, and no check')
+        return { killed: false, verdict: 'no test fails', effort }
+      }
     }
     throw new Error(`the test file crashed or timed out in test ${started}`)
   } finally {
