@@ -1,13 +1,13 @@
 /**
  * Measures the latency and throughput that the documents publish for three members on one machine, beside etcd and
- * Redis: `npm run bench -- loopback`. It takes two minutes.
+ * Redis: `npm run bench -- loopback`. It takes three minutes.
  */
 import { type Run, runPart } from '../harness/part.ts'
 import { loadOn, type Replicas } from '../harness/replicas.ts'
 import { MedianRows, percentiles, type Row, type Tables } from '../harness/result.ts'
 import { epaxos } from './drivers/epaxos.ts'
 import { etcd } from './drivers/etcd.ts'
-import { buildLoad, COMPILER, canBuildLoad, runLoad } from './drivers/load.ts'
+import { buildLoad, COMPILER, canBuildLoad, runLoad, WARM_WRITES, warmUp } from './drivers/load.ts'
 import { CLIENTS, REDIS_SERVER, REDIS_SYSTEMS, type RedisServers, writeTo } from './drivers/redis.ts'
 import { installedOf, missingRow, type Peer, withServers } from './drivers/server.ts'
 
@@ -22,7 +22,7 @@ const SMOKE = { runs: 1, seconds: 0.3 }
 const NOTES = [
   'Three members and the load generator share the machine. Keys and values have 8 bytes, writes are durable on a ' +
     `majority, and conflicts are rare. Each figure is the median of ${FULL.runs} runs of ${FULL.seconds} s, after ` +
-    'one for warm-up.',
+    `one for warm-up. Before that, epaxos and etcd each get ${WARM_WRITES.toLocaleString('en')} unbatched writes.`,
   `Unbatched: each write is a request of its own, over HTTP or etcd's Go client, on ${CONNECTIONS} connections with ` +
     `one write in flight each. At low load, ${LOW_RATE} such writes per second arrive at random times.`,
   `Batched: the client of each replica keeps ${IN_FLIGHT.toLocaleString('en')} commands in flight, and sends many in ` +
@@ -41,6 +41,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     for (let i = 0; i < runs; i++) table.add(about, await run())
   }
   const unbatched = async (system: 'epaxos' | 'etcd', { at }: Peer) => {
+    if (!smoke) await warmUp(system, at, CONNECTIONS)
     const cases = { unbatched: { connections: CONNECTIONS }, low: { connections: 12, rate: LOW_RATE } }
     for (const [load, flags] of Object.entries(cases)) {
       await repeat(loads, { system, load, work: 'writes' }, async () => {
@@ -71,8 +72,8 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     withServers(epaxos.start, (servers) => unbatched('epaxos', servers).then(() => batched(servers.replicas)))
   const onEtcd = () => withServers(etcd.start, (servers) => unbatched('etcd', servers))
   const { installed, missing } = installedOf('loopback', {
-    etcd: { needs: etcd.needs, seconds: 20, run: onEtcd },
-    epaxos: { needs: null, seconds: 50, run: onEpaxos },
+    etcd: { needs: etcd.needs, seconds: 45, run: onEtcd },
+    epaxos: { needs: null, seconds: 65, run: onEpaxos },
     'epaxos over RESP': { needs: null, seconds: 25, run: () => overResp('epaxos') },
     redis: { needs: REDIS_SERVER, seconds: 25, run: () => overResp('redis') },
   })

@@ -1,17 +1,18 @@
 /**
  * Measures the most common deployment beside etcd: three members that are 1 ms apart, as in the availability zones of
- * one region, at fixed rates. `npm run bench -- zones` takes seven minutes, and works only on Linux.
+ * one region, at fixed rates. `npm run bench -- zones` takes nine minutes, and works only on Linux.
  */
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { freePortRange } from '../../src/cli/base/ports.ts'
 import { cpuMicros } from '../../src/cli/bench/run.ts'
+import { cpuPercent, cpuSample } from '../harness/machine-cpu.ts'
 import { type Run, runPart } from '../harness/part.ts'
 import { MedianRows, percentiles, ROOT, type Row, type Tables } from '../harness/result.ts'
 import { HOST } from '../regions/links.ts'
 import { SYSTEMS } from '../regions/systems.ts'
-import { buildGo, buildLoad, COMPILER, canBuildLoad, runLoad } from './drivers/load.ts'
+import { buildGo, buildLoad, COMPILER, canBuildLoad, runLoad, WARM_WRITES, warmUp } from './drivers/load.ts'
 import { endServers, IDS, installedOf, missingRow, pidsOf, startServers, withServers } from './drivers/server.ts'
 
 const ROUND_TRIP_MS = 1
@@ -47,8 +48,10 @@ await runPart('zones', measure, [
   `Relays add ${ROUND_TRIP_MS} ms to each round trip between the members. Requests arrive at random times, on ` +
     `${CONNECTIONS} connections to all members: the Redis port, or etcd's Go client. Local reads use ` +
     "`READONLY`, or etcd's serializable reads; the others are linearizable.",
-  `The clusters take turns. Each figure is the median of ${FULL.runs} runs of ${FULL.seconds} s, after one for ` +
-    "warm-up. CPU time is a percentage of one core; etcd's first member is its leader.",
+  `Each cluster first gets ${WARM_WRITES.toLocaleString('en')} writes. Then the clusters take turns. Each figure is ` +
+    `the median of ${FULL.runs} runs of ${FULL.seconds} s, after one for warm-up.`,
+  "The CPU time of a member is a percentage of one core; etcd's first member is its leader. How busy the cores are " +
+    'includes the clients, the relays and the idle clusters.',
   `Events: a new cluster runs alone, once. Each phase lasts ${EVENTS.seconds} s: after its start, with its first ` +
     `checkpoint, its first scrape and its first reads, after a burst, and after a lull of ${EVENTS.longSeconds} s.`,
   UWS_NODE === undefined
@@ -78,13 +81,18 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     }
   }
   await withClusters(variants, relay, (clusters) =>
-    steps(
-      LOADS.map((load) => ({
+    steps([
+      ...(smoke ? [] : clusters).map(({ system, flags, protocol, at }) => ({
+        name: `warm-up of ${system} ${flags}`.trim(),
+        seconds: 30,
+        run: () => warmUp(protocol, at, CONNECTIONS),
+      })),
+      ...LOADS.map((load) => ({
         name: `${load.rate} per second, ${load.readsPercent} % ${load.reads} reads`,
         seconds: clusters.length * (runs + 1) * seconds,
         run: () => compare(clusters, load),
       })),
-    ),
+    ]),
   )
   const events: Row[] = []
   for (const variant of variants.filter(({ flags }) => flags === '')) {
@@ -124,9 +132,9 @@ async function measureEvents(cluster: Cluster, scale: number): Promise<Row[]> {
 }
 
 async function measureLoad(cluster: Cluster, load: (typeof LOADS)[number], seconds: number): Promise<Row> {
-  const { system, at, pids } = cluster
+  const { protocol, at, pids } = cluster
   const before = pids.map((pid) => cpuMicros([pid]))
-  const startMs = performance.now()
+  const start = cpuSample()
   const flags = {
     connections: CONNECTIONS,
     rate: load.rate,
@@ -134,10 +142,11 @@ async function measureLoad(cluster: Cluster, load: (typeof LOADS)[number], secon
     local: Number(load.reads === 'local'),
     seconds,
   }
-  const latencies = await runLoad(system === 'etcd' ? 'etcd' : 'redis', at, flags)
-  const ms = performance.now() - startMs
+  const latencies = await runLoad(protocol, at, flags)
+  const end = cpuSample()
+  const ms = end.atMs - start.atMs
   const cpu = pids.map((pid, id) => [`cpu${id}Percent`, (cpuMicros([pid]) - (before[id] as number)) / ms / 10])
-  return { ...percentiles(latencies), ...Object.fromEntries(cpu) }
+  return { ...percentiles(latencies), ...Object.fromEntries(cpu), busyPercent: cpuPercent(start, end) }
 }
 
 function withClusters(
@@ -166,6 +175,7 @@ async function startCluster({ system, flags, program }: Variant, relay: string, 
   return {
     system,
     flags,
+    protocol: system === 'epaxos' ? ('redis' as const) : system,
     at: system === 'epaxos' ? redis : clients,
     urls,
     pids: pidsOf(servers),

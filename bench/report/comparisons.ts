@@ -7,6 +7,8 @@ interface Figure {
   readonly values: readonly number[]
   /** The number of requests that failed meanwhile. */
   readonly failed: number
+  /** The use of all cores meanwhile, for a latency that may include waits for them. */
+  readonly busyPercent?: number
 }
 
 export interface Comparison {
@@ -67,9 +69,12 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
       if (flags !== '')
         return rate === FLAGS_RATE ? [compare(`${what}, \`${flags}\`, median`, rows, 'p50Ms', 'ms')] : []
       const members = rows.flatMap((row) => [0, 1, 2].map((id) => ({ ...row, cpu: row[`cpu${id}Percent`] ?? null })))
-      return [
+      const latencies = [
         compare(`${what}, median`, rows, 'p50Ms', 'ms', rate === SUMMARY_RATE && readsPercent === 0),
         compare(`${what}, p99`, rows, 'p99Ms', 'ms'),
+      ]
+      return [
+        ...latencies.map((latency) => (rate === SUMMARY_RATE ? withBusyCores(latency, rows) : latency)),
         compare(`${what}, CPU of each member`, members, 'cpu', '%'),
       ]
     }),
@@ -139,8 +144,11 @@ function leadOfEtcd({ unit, epaxos, etcd }: Comparison): number {
 
 /** Formats a comparison as the row of a table. */
 export function rowOf({ what, unit, epaxos, etcd }: Comparison): Row {
-  const cell = ({ values, failed }: Figure) =>
-    values.length === 0 ? '–' : `${values.map(numberText).join(' / ')} ${unit}${failed > 0 ? `, ${failed} failed` : ''}`
+  const cell = ({ values, failed, busyPercent = 0 }: Figure) => {
+    if (values.length === 0) return '–'
+    const remarks = [failed > 0 && `${failed} failed`, busyPercent > 0 && `cores ${busyPercent} % busy`]
+    return [`${values.map(numberText).join(' / ')} ${unit}`, ...remarks.filter(Boolean)].join(', ')
+  }
   return { workload: what, epaxos: cell(epaxos), etcd: cell(etcd) }
 }
 
@@ -158,6 +166,14 @@ function bySite(what: string, rows: readonly Row[], isMedianInSummary = false): 
   return Object.entries(STATISTICS).map(([column, name]) =>
     compare(`${what}, ${name} in ${sites}`, rows, column, 'ms', isMedianInSummary && column === 'p50Ms'),
   )
+}
+
+function withBusyCores(comparison: Comparison, rows: readonly Row[]): Comparison {
+  const figureOf = (system: 'epaxos' | 'etcd'): Figure => ({
+    ...comparison[system],
+    busyPercent: Number(where(rows, { system })[0]?.busyPercent ?? 0),
+  })
+  return { ...comparison, epaxos: figureOf('epaxos'), etcd: figureOf('etcd') }
 }
 
 function compare(what: string, rows: readonly Row[], column: string, unit: string, isInSummary = false): Comparison {
