@@ -177,6 +177,26 @@ test('one sync of 1.5 s leaves the window as it was', () =>
     assert.ok(after.smallMs < 1.3 * before.smallMs, `a write takes ${after.smallMs} ms, instead of ${before.smallMs}`)
   }))
 
+test('slow disks do not grow the window for reads', () => {
+  const run = async ({ sites: [site], addedSyncMs, sleep }: Sites) => {
+    const small = site.redis()
+    const readMs = async () => {
+      const loaders = new SimulatedCrowd(site, { ...LOADERS, request: 'get', connections: 32, depth: 1000 })
+      await sleep(200)
+      const startMs = site.process.now()
+      for (let reads = 0; reads < 10; reads++) await small.call('get', 'k0')
+      loaders.close()
+      return (site.process.now() - startMs) / 10
+    }
+    const beforeMs = await readMs()
+    addedSyncMs.fill(10)
+    for (let writes = 0; writes < 100; writes++) await small.call('set', 'small', 'x')
+    const afterMs = await readMs()
+    assert.ok(afterMs < 1.3 * beforeMs, `a read takes ${afterMs} ms, instead of ${beforeMs}`)
+  }
+  return withBusySites(1, run, { speed: 10 })
+})
+
 test('across regions, the window counts the round trip once', () =>
   withLoad(80, async ({ sites: [site] }, measure) => {
     await measure(1500)

@@ -36,6 +36,8 @@ export class Scheduler {
   readonly first: RestingTasks
   /** The `Share.extraWork` of the first commands of recent connections, by their kind. */
   readonly newcomerWork: Map<string, number> = new Map()
+  /** The part of {@link heavyWork} that consists of reads, which wait for no disk. The shares maintain it. */
+  readWork = 0
   readonly #clock: LoopClock
   readonly #queue = new FairQueue()
   readonly #acceptDebt: AcceptDebt
@@ -138,7 +140,8 @@ export class Scheduler {
     const { work, roundTripMs, syncMs } = this.room()
     if (work <= 0) return this.#heavyWork < MIN_TURN_WORK
     const ownWork = this.waiting > 1 ? 0 : Math.min(contender.heavyWork, MAX_TURN_WORK)
-    const windowWork = SLICE_WORK + (roundTripMs + SYNC_FACTOR * syncMs) * WORK_PER_MS
+    const syncWork = Math.min(SYNC_FACTOR * syncMs * WORK_PER_MS, this.#heavyWork - this.readWork)
+    const windowWork = SLICE_WORK + roundTripMs * WORK_PER_MS + syncWork
     return isStalled || this.#heavyWork - ownWork < windowWork + spareWork
   }
 

@@ -119,19 +119,22 @@ export class Share {
   }
 
   /** Counts a request as in flight. Returns the function to call once, with the size of its results. */
-  submitted(bytes: number, commands: number): (resultBytes: number) => void {
+  submitted(bytes: number, commands: number, isRead = false): (resultBytes: number) => void {
     const scheduler = this.#scheduler
     const contender = this.#contender
     const isHeavy = this.#isHeavy
     const knownWork = bytes + commands * COMMAND_WORK
     const work = knownWork + commands * contender.extraWork
     const heavyWork = isHeavy ? work : 0
+    const readWork = isRead ? heavyWork : 0
     const reason = isHeavy ? contender.reason : null
     contender.isUnused = false
     this.#lastCommands = commands
     this.#flightWork += work
     scheduler.submitted(contender, work, heavyWork)
+    scheduler.readWork += readWork
     return (resultBytes) => {
+      scheduler.readWork -= readWork
       this.#flightWork -= work
       const extraWork = Math.ceil(this.#meteredNs / UNIT_NS) + resultBytes
       if (resultBytes > 0) {
