@@ -1,7 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
+import { serveRedis } from '../../../../src/server/redis/index.ts'
 import { Failure } from '../../../simulator/applications/redis-client.ts'
+import { Replicas } from '../../../support/clusters/replicas.ts'
 import { withSites } from '../../../support/sites/sites.ts'
+import { Client } from '../compatibility/conversation.ts'
 
 const test = suite('locks of clients that choose their commands by the version of Redis')
 
@@ -28,6 +32,19 @@ for (const [format, version, number] of [
       { format },
     ))
 }
+
+test('a replica that has no cluster yet reports the lowest version, because it may join one in format 14', async () => {
+  const replicas = await Replicas.open({ machine: () => new KeyValueStore(), open: [0] })
+  const server = await serveRedis(replicas.served[0]!.replica, { host: '127.0.0.1', port: 0 })
+  const client = new Client(server.port)
+  try {
+    for (const command of ['hello', 'info server']) assert.match(await client.ask(command), '7.0.15')
+  } finally {
+    client.close()
+    await server.close()
+    await replicas.close()
+  }
+})
 
 test('200 pipelined releases take at most two round trips', () =>
   withSites(async ({ sites: [site] }) => {
