@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, renameSync, rmSync, statSync } from 'node:fs
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FORMAT_VERSION, RELEASES } from '../../src/core/protocol/cluster-version.ts'
+import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT, RELEASES } from '../../src/core/protocol/cluster-version.ts'
 import { until } from '../live/cluster.ts'
 import { copyWith, type Patch } from '../support/patches.ts'
 import { requiring } from '../support/requirements.ts'
@@ -40,6 +40,18 @@ async function withPatched(patches: readonly Patch[], body: (program: Program) =
   }
 }
 
+function finalize(operator: Operator, features: Features, program: Program, format: number): Promise<void> {
+  return operator.step(async () => {
+    features.formats = [features.formats[0], format]
+    await operator.run(program, 'upgrade')
+    for (const id of ALL) {
+      const isUpgraded = async () => (await operator.cluster.status(id)).clusterVersion.format === format
+      await until(`replica ${id} is upgraded`, isUpgraded)
+    }
+    features.formats = [format, format]
+  })
+}
+
 /**
  * Upgrades all replicas, rolls all back, upgrades them again, and finalizes the upgrade to this format. What the new
  * features then write must reach a member through its journal, its own checkpoint, and that of a peer.
@@ -59,17 +71,7 @@ function rollingUpgrade(from: Build, to: Program, format: number): Promise<void>
     await operator.run(from.program, 'backup', path('old.backup'))
     await operator.roll(ALL, to)
 
-    await operator.step(async () => {
-      features.formats = [oldFormat, format]
-      await operator.run(to, 'upgrade')
-      for (const id of ALL) {
-        await until(
-          `replica ${id} is upgraded`,
-          async () => (await cluster.status(id)).clusterVersion.format === format,
-        )
-      }
-      features.formats = [format, format]
-    })
+    await finalize(operator, features, to, format)
     await operator.step(async () => {
       await cluster.stop(1, 'SIGKILL')
       await operator.start([1], to)
@@ -87,6 +89,21 @@ function rollingUpgrade(from: Build, to: Program, format: number): Promise<void>
 
 test('the commit of each release is recorded in commits.ts', () => {
   for (const version of Object.values(RELEASES)) assert.ok(version in RELEASE_COMMITS, `${version} has no commit`)
+})
+
+scenario('chain: one cluster goes through every format', () => {
+  const buildWith = (format: number) =>
+    format === FORMAT_VERSION ? WORKING_TREE : buildOf(RELEASE_COMMITS[RELEASES[format] as string] as string)
+  return Operator.use(buildWith(OLDEST_MEMBER_FORMAT), async (operator) => {
+    const features = new Features(OLDEST_MEMBER_FORMAT)
+    operator.features = features
+    for (let format = OLDEST_MEMBER_FORMAT + 1; format <= FORMAT_VERSION; format++) {
+      const { program } = buildWith(format)
+      await operator.roll(ALL, program)
+      await finalize(operator, features, program, format)
+    }
+    await operator.finishJobs()
+  })
 })
 
 for (const [version, commit] of Object.entries(RELEASE_COMMITS)) {
