@@ -45,7 +45,10 @@ export function merge(recordings: readonly Recording[], prefix: string): FileCov
       for (const [offset, token] of tokens) token.isReached ||= unreached[offset] === 0
     }
   }
-  return [...files.keys()].sort().map((path) => coverageOf(path, [...files.get(path)!.values()]))
+  return [...files.keys()]
+    .sort()
+    .map((path) => coverageOf(path, [...files.get(path)!.values()]))
+    .filter(({ lines }) => lines > 0)
 }
 
 /** Returns the tokens of a bundle by their offset in it, and adds those that are new to `files`. */
@@ -73,8 +76,8 @@ function tokensOf(url: string, text: string, prefix: string, files: Map<string, 
 function coverageOf(path: string, all: readonly Token[]): FileCoverage {
   const source = readFileSync(path, 'utf8').split('\n')
   const textAt = ({ line, column }: Token) => source[line]!.slice(column)
-  // V8 reports the brace after a `return` as code that never ran, and esbuild maps the start of a file to its comment.
-  const tokens = all.filter((token) => !/^(\}|\/[*/])/.test(textAt(token)))
+  // V8 reports the brace after a `return` as code that never ran. Only some bundles map the start of an import.
+  const tokens = all.filter((token) => token.column > 0 && !textAt(token).startsWith('}'))
   tokens.sort((a, b) => a.line - b.line || a.column - b.column)
   const gaps: Gap[] = []
   for (const [at, token] of tokens.entries()) {
