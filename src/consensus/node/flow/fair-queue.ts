@@ -27,6 +27,8 @@ export class Contender {
   /** The predicted work of its input, and of one command beyond `COMMAND_WORK` and its size. */
   inputWork = 0
   extraWork = 0
+  /** The ratio of {@link inputWork} to the part of it that the size and the number of the commands give. */
+  workFactor = 1
   /** The reason for its last turn; null if it had no competitors. */
   reason: Reason | null = null
   /** Whether that turn has submitted no request, because the port served it by itself. */

@@ -16,7 +16,7 @@ const MAX_DEFERRED_MS = 2000
 export const OVERDUE = 'the request has waited too long for its turn'
 
 export interface PipelineRoom {
-  /** The work that the queue of writes can take without delay. */
+  /** The work that the queue of writes can take without delay. It counts only the size and number of commands. */
   readonly work: number
   /** The parts of a flight that the network takes across regions, and that the disks take. */
   readonly roundTripMs: number
@@ -160,7 +160,8 @@ export class Scheduler {
     // The guess for a newcomer may be far too low.
     const isWhole = (reason === 'age' || reason === 'growth') && !contender.isNewcomer && !this.scarcity.isScarce
     const fairWork = isAlone ? MAX_TURN_WORK : SLICE_WORK / (isWhole ? 1 : this.waiting + 1)
-    const work = Math.min(Math.max(Math.min(fairWork, this.room().work), MIN_TURN_WORK), maxWork)
+    const roomWork = this.room().work * contender.workFactor
+    const work = Math.min(Math.max(Math.min(fairWork, roomWork), MIN_TURN_WORK), maxWork)
     this.#lightWork = 0
     this.#turnMs = this.#clock.now()
     this.#turnIdleMs = this.#idleMs

@@ -100,7 +100,9 @@ export class Share {
     } else if (contender.isNewcomer) contender.extraWork = this.#scheduler.newcomerWork.get(this.#kind) ?? 0
     const commands =
       count ?? Math.max(Math.min(this.#lastCommands, bytes / MIN_COMMAND_BYTES), bytes / MAX_COMMAND_BYTES, 1)
-    contender.inputWork = bytes + commands * (COMMAND_WORK + contender.extraWork)
+    const knownWork = bytes + commands * COMMAND_WORK
+    contender.inputWork = knownWork + commands * contender.extraWork
+    contender.workFactor = knownWork > 0 ? contender.inputWork / knownWork : 1
     this.#isHeavy = this.#flightWork + contender.inputWork > LIGHT_WORK || this.#recentRequests > LIGHT_REQUESTS
     if (this.#isHeavy) return this.#scheduler.ask(contender, bytes, onTurn)
     if (contender.onTurn !== null) this.cancel()

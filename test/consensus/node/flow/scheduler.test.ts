@@ -377,4 +377,16 @@ test('after a large reply, waiting connections are accepted for twice the time t
   assert.is(turnMs, 300)
 })
 
+test('the room in the queue of writes limits the size of a turn, and not its metered work', () => {
+  const { scheduler } = setUp()
+  scheduler.room = () => ({ work: 2 * MIN_TURN_WORK, roundTripMs: 0, syncMs: 0 })
+  const [loader, worker] = [new Share(scheduler), new Share(scheduler)]
+  loader.submitted(300, 1)(10)
+  const charge = worker.submitted(300, 1)
+  worker.metered(1e6, 1)
+  charge(10)
+  const turns = [loader, worker].map((share) => Math.round(share.ask(300 * 50, () => {}, 50) / MIN_TURN_WORK))
+  assert.ok(turns[0] === 2 && (turns[1] as number) >= 50, `turns of ${turns} ms`)
+})
+
 test.run()
