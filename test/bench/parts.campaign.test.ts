@@ -23,7 +23,7 @@ const FIGURES = [
 const AT_SITE = ['site', 'requests', 'failed', 'p50Ms', 'p99Ms']
 const RATE = ['commandsPerSecond', 'p50Ms', 'p99Ms']
 
-const ZONE_FIGURES = ['p50Ms', 'p99Ms', 'cpu0Percent', 'cpu1Percent', 'cpu2Percent']
+const ZONE_FIGURES = ['p50Ms', 'p99Ms', 'cpu0Percent', 'cpu1Percent', 'cpu2Percent', 'busyPercent']
 
 const expected: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   engine: {

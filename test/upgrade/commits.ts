@@ -5,5 +5,5 @@ export const BEFORE_RELEASES = 'ca4a4b82007418acb36a02fd3ca5b1e67273a822'
 export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '0.3.0': '806dbcc0923e16ef97cf878b7e70d3f49618cf08',
   '0.4.0': '1ca489850685b1d5f1154795045b9d47c0668c61',
-  '0.5.0': '3fd0ae63b16868b07faeb6dccbd696f9d79237f3',
+  '0.5.0': '5b693b5525e343c8c6e816dcace4ac9261984e04',
 }
