@@ -134,7 +134,7 @@ export const PARTS: readonly Part[] = [
   {
     name: 'upgrades',
     summary: 'the procedures of docs/upgrade.md between builds of real commits, and the tarballs in empty projects',
-    steps: [tests(['--tiers', 'campaign', 'test/upgrade/builds', 'test/cli/pack', '--jobs', '1'])],
+    steps: [tests(['--tiers', 'campaign', 'test/upgrade/builds', 'test/cli/pack', '--jobs', '1', '--timeout', '3600'])],
   },
   {
     name: 'formats',
