@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { MAX_KEY_BYTES } from '../../src/store/encoding/commands.ts'
 import { check, type Verdict } from '../linearizability/checker.ts'
 import type { Operation } from '../linearizability/history.ts'
 import { register } from '../linearizability/models.ts'
@@ -102,7 +103,7 @@ test('each request of the workloads gets its response, and each invalid one its 
     const deep = JSON.parse(`${'['.repeat(100)}${']'.repeat(100)}`)
     assert.is(await code({ type: 'write', key: 'k', value: deep }), 12)
     assert.is(await code(txn(['w', 1, deep])), 12)
-    assert.is(await code({ type: 'write', key: 'k'.repeat(2000), value: 1 }), 12)
+    assert.is(await code({ type: 'write', key: 'k'.repeat(MAX_KEY_BYTES + 1), value: 1 }), 12)
     assert.is(await code(txn(['w', 1, 'v'.repeat(9 << 20)])), 12)
     assert.is(await code({ type: 'cas', key: 'new', from: 1, to: 2, create_if_not_exists: true }), 10)
     assert.is(await code({ type: 'broadcast', message: 1 }), 10)
