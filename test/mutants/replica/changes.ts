@@ -216,6 +216,8 @@ export const CHANGES: readonly Mutant[] = [
         from: 'node.identity !== identity || node.beginning !== beginning',
         to: 'node.isClosing',
       },
+      // A replica that has caught up removes the fetched checkpoint. In the story, that would end the read in time.
+      { file: 'consensus/node/member/member.ts', from: 'this.catchUp?.caughtUp()', to: '' },
     ],
     detector: { by: 'story', story: TWICE },
   },
