@@ -50,7 +50,7 @@ export interface ClientParts {
  * Every method rejects with a `CommandError`. Its `outcome` is `refused` if the command was certainly not applied, or
  * `unknown` if it may have been applied, or may still be. Its `code` is one of `timeout`, `not_ready`, `clock`,
  * `foreign_cluster`, `busy`, `disk_full`, `read_only`, `closed`, `session_expired`, `result_gone`, `bad_command`,
- * `too_large` and `aborted`. Keys are 1 to 8,192 bytes long, or up to 1,024 until the cluster is upgraded from 0.3.0.
+ * `too_large` and `aborted`. Keys are 1 to 8,192 bytes long.
  * A value that is written has up to 1 MiB. Strings are encoded as UTF-8.
  */
 export class Client<Machine = unknown> {

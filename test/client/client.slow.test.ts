@@ -6,6 +6,8 @@ import { GroupReader } from '../../src/consensus/execution/group-reader.ts'
 import { encodeExpire, GroupKind } from '../../src/consensus/execution/groups.ts'
 import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { fromLatin1 } from '../../src/core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../src/core/base/errors.ts'
+import type { FootprintBuilder } from '../../src/core/engine/footprint.ts'
 import { getCommand, incrementCommand, putCommand } from '../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
@@ -32,10 +34,14 @@ async function rejection(call: Promise<unknown>): Promise<CommandError> {
   throw new Error('it did not reject')
 }
 
-test('before the upgrade to format 14, a call with a long key fails alone', async () => {
-  const machine = new KeyValueMachine()
-  const old = await Replicas.open({ count: 1, machine: () => machine })
-  machine.versioning.useVersion({ format: 13, machine: 0 })
+test('a call that only the replica refuses, as before an upgrade that raises a limit, fails alone', async () => {
+  class WithShortKeys extends KeyValueMachine {
+    override footprint(bytes: Uint8Array, start: number, end: number, keys: FootprintBuilder): void {
+      if (end - start > 1024) throw new EpaxosError(ErrorCode.tooLarge, 'the key is too long')
+      super.footprint(bytes, start, end, keys)
+    }
+  }
+  const old = await Replicas.open({ count: 1, machine: () => new WithShortKeys() })
   const [client, long] = [await connect(old.urls), 'k'.repeat(1025)]
   for (const [index, db] of [client, old.replica(0)].entries()) {
     const calls = [

@@ -4,12 +4,14 @@ import { readdirSync, readFileSync, renameSync, rmSync, statSync } from 'node:fs
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT, RELEASES } from '../../src/core/protocol/cluster-version.ts'
-import { until } from '../live/cluster.ts'
+import { FORMAT_VERSION, RELEASES } from '../../src/core/protocol/cluster-version.ts'
+import { isReadyAt, until } from '../live/cluster.ts'
+import { Cli } from '../support/cli.ts'
 import { copyWith, type Patch } from '../support/patches.ts'
+import { freePorts } from '../support/ports.ts'
 import { requiring } from '../support/requirements.ts'
 import { type Build, buildOf, type Program, programOf, WORKING_TREE } from './builds.ts'
-import { BEFORE_RELEASES, RELEASE_COMMITS } from './commits.ts'
+import { BEFORE_RELEASES, RELEASE_COMMITS, SUPPORTED_RELEASES } from './commits.ts'
 import { Features } from './features.ts'
 import { NEXT, NEXT_FORMAT } from './next.ts'
 import { Operator } from './operator.ts'
@@ -91,22 +93,98 @@ test('the commit of each release is recorded in commits.ts', () => {
   for (const version of Object.values(RELEASES)) assert.ok(version in RELEASE_COMMITS, `${version} has no commit`)
 })
 
-scenario('chain: one cluster goes through every format', () => {
-  const buildWith = (format: number) =>
-    format === FORMAT_VERSION ? WORKING_TREE : buildOf(RELEASE_COMMITS[RELEASES[format] as string] as string)
-  return Operator.use(buildWith(OLDEST_MEMBER_FORMAT), async (operator) => {
-    const features = new Features(OLDEST_MEMBER_FORMAT)
-    operator.features = features
-    for (let format = OLDEST_MEMBER_FORMAT + 1; format <= FORMAT_VERSION; format++) {
-      const { program } = buildWith(format)
-      await operator.roll(ALL, program)
-      await finalize(operator, features, program, format)
+/** Fails unless each command that opens the data directory refuses it, and leaves it unchanged. */
+async function assertDirectoryRefused(
+  operator: Operator,
+  data: string,
+  other: Program,
+  message: RegExp,
+): Promise<void> {
+  const before = contentsOf(data)
+  const [peer, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
+  for (const line of [
+    ['replica', '--join', peer, '--client', client, '--data', data],
+    ['restore', `${data}.backup`, '--from-survivor', data],
+    ['inspect', data],
+  ]) {
+    const { code, stderr } = await operator.attempt(other, ...line)
+    assert.is(code, 3, stderr)
+    assert.match(stderr, message)
+  }
+  assert.equal(contentsOf(data), before)
+}
+
+/**
+ * Adds a learner that has run each of these programs in turn on its directory, and waits until it serves a read.
+ * Then `body` gets its data directory, after the learner has been stopped, and the member is removed.
+ */
+async function addLearner(
+  operator: Operator,
+  programs: readonly Program[],
+  body = async (_data: string) => {},
+): Promise<void> {
+  const [peer, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
+  const data = join(operator.cluster.folder, `learner-${peer.replace(':', '-')}`)
+  for (const [at, program] of programs.entries()) {
+    const learner = new Cli(['replica', '--join', peer, '--client', client, '--data', data], {}, program)
+    try {
+      await until('the learner waits', async () => learner.ended || learner.stderr.includes('waiting to be added'))
+      assert.not(learner.ended, learner.stderr)
+      if (at < programs.length - 1) continue
+      await operator.run(program, 'inspect', data)
+      await operator.run(program, 'put', 'joined', peer)
+      await operator.run(program, 'members', 'add', peer)
+      await until('the learner is a member', () => isReadyAt(`http://${client}`))
+      assert.is(await (await fetch(`http://${client}/kv/joined`)).text(), peer)
+    } finally {
+      learner.process.kill('SIGTERM')
+      await learner.exited()
     }
+  }
+  await body(data)
+  await operator.run(WORKING_TREE.program, 'members', 'remove', peer)
+  await operator.cluster.allReady()
+}
+
+scenario('chain: a cluster of 0.3.0 is refused until 0.5.0 has upgraded it, and then keeps its data', () => {
+  const [first, between] = ['0.3.0', '0.5.0'].map((name) => buildOf(RELEASE_COMMITS[name] as string)) as [Build, Build]
+  const { program } = WORKING_TREE
+  return Operator.use(first, async (operator) => {
+    const { cluster } = operator
+    const assertOld = (data: string) => assertDirectoryRefused(operator, data, program, /format 13, .* 0\.5\.0 first/)
+    await operator.step(() => addLearner(operator, [between.program], assertOld))
+    await operator.stop(ALL)
+    for (const id of ALL) await assertOld(join(cluster.folder, `${id}`))
+    await operator.start(ALL, between.program)
+
+    // Replica 2 misses the upgrade, and catches up from members that no longer support its format.
+    await operator.stop([2])
+    await operator.run(between.program, 'upgrade', '--force')
+    for (const id of [0, 1]) {
+      await until(`replica ${id} is upgraded`, async () => (await cluster.status(id)).clusterVersion.format === 15)
+      // A backup takes a checkpoint.
+      await operator.run(between.program, 'backup', join(cluster.folder, `${id}.backup`), '--url', cluster.url(id))
+    }
+    await operator.stop([0, 1])
+    for (const id of [0, 1]) operator.launch(id, program)
+    await operator.start([2], between.program)
+    await operator.roll([2], program)
+    await finalize(operator, new Features(15), program, FORMAT_VERSION)
     await operator.finishJobs()
   })
 })
 
-for (const [version, commit] of Object.entries(RELEASE_COMMITS)) {
+for (const { release: version, commit } of SUPPORTED_RELEASES) {
+  scenario(`learners: of ${version} and of the working tree join during a rolling upgrade`, () => {
+    const [release, { program }] = [buildOf(commit), WORKING_TREE]
+    return Operator.use(release, async (operator) => {
+      await operator.step(() => addLearner(operator, [release.program, program]))
+      await operator.roll([0], program)
+      await operator.step(() => addLearner(operator, [release.program]))
+      await operator.step(() => addLearner(operator, [program, release.program]))
+    })
+  })
+
   scenario(`rolling: from ${version} to the working tree, and back`, async () => {
     const release = buildOf(commit)
     assert.is((await release.loadSources<{ VERSION: string }>('consensus/base/version.ts')).VERSION, version)
@@ -182,21 +260,7 @@ function assertRefused(own: Build, other: Program, message: RegExp): Promise<voi
     const path = (name: string | number) => join(cluster.folder, `${name}`)
     await operator.step(() => operator.run(own.program, 'backup', path('online.backup')))
     await operator.stop(ALL)
-    for (const id of ALL) {
-      const before = contentsOf(path(id))
-      const replica = operator.launch(id, other)
-      await until('the replica exits', async () => replica.ended)
-      const backup = await operator.attempt(other, 'restore', path('offline.backup'), '--from-survivor', path(id))
-      for (const { code, stderr } of [
-        await replica.exited(),
-        backup,
-        await operator.attempt(other, 'inspect', path(id)),
-      ]) {
-        assert.is(code, 3, stderr)
-        assert.match(stderr, message)
-      }
-      assert.equal(contentsOf(path(id)), before)
-    }
+    for (const id of ALL) await assertDirectoryRefused(operator, path(id), other, message)
 
     // Replica 1 has a peer with a lower id and one with a higher id, so each build both dials and accepts.
     renameSync(path(1), path('aside'))

@@ -1,12 +1,12 @@
 /**
- * Runs the same commands on the store of each release, and on that of the working tree in the format of the release.
+ * Runs the same commands on the store of each supported release, and on that of the working tree in the format of the release.
  * The calls come from the current command table, so they include what the release does not know.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { callsOf } from '../../bench/meter/cases.ts'
 import { Fixture, typesFor } from '../../bench/meter/fixture.ts'
-import { type ClusterVersion, RELEASES } from '../../src/core/protocol/cluster-version.ts'
+import type { ClusterVersion } from '../../src/core/protocol/cluster-version.ts'
 import { TABLE } from '../../src/server/redis/commands/index.ts'
 import { DEFINITIONS } from '../../src/store/commands/command-table.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
@@ -18,15 +18,15 @@ import { freshSeed, Random } from '../support/random.ts'
 import { isAvailable, requiring } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
 import { buildOf } from './builds.ts'
-import { RELEASE_COMMITS } from './commits.ts'
-import { LIMIT_CASES, script, WAYS, WITH_RECEIVERS, type Words } from './limit-cases.ts'
+import { SUPPORTED_RELEASES } from './commits.ts'
+import { LIMIT_CASES, script, WAYS, type Words } from './limit-cases.ts'
 import { ObservedStore, OWN_PARTS, type Parts, partsOf } from './observed-store.ts'
 
 const test = suite('the store of a release and that of the working tree')
 const withGit = requiring(test, 'git')
 
 // A release that fails to build fails this hook. In a test, it would pass for the detection of a mutant.
-if (isAvailable('git')) test.before(() => Object.values(RELEASE_COMMITS).forEach(buildOf))
+if (isAvailable('git')) test.before(() => SUPPORTED_RELEASES.map(({ commit }) => commit).forEach(buildOf))
 
 const seed = freshSeed()
 
@@ -61,11 +61,9 @@ class Pair {
     for (const { store } of [this.#old, this.#own]) store.restore(snapshot)
   }
 
-  /** @param refusal what the working tree must say instead of the footprint of the release */
-  compare(commands: Iterable<Uint8Array>, refusal?: string): void {
+  compare(commands: Iterable<Uint8Array>): void {
     for (const command of commands) {
       const [expected, found] = [this.#old.run(command), this.#own.run(command)]
-      if (refusal !== undefined) expected[0] = refusal
       const at = expected.findIndex((line, index) => line !== found[index])
       if (at >= 0) {
         const shown = JSON.stringify(
@@ -93,21 +91,16 @@ class Pair {
   }
 }
 
-for (const [format, release] of Object.entries(RELEASES)) {
-  const version = { format: Number(format), machine: 0 }
+for (const { format, release, commit } of SUPPORTED_RELEASES) {
+  const version = { format, machine: 0 }
   const agree = (what: string, body: (pair: Pair, random: Random) => void) =>
     withGit(`${release}: ${what}`, async () => {
-      const pair = new Pair(await partsOf(buildOf(RELEASE_COMMITS[release] as string)), version)
+      const pair = new Pair(await partsOf(buildOf(commit)), version)
       body(pair, new Random(seed))
       pair.swapStates()
     })
 
-  for (const [name, commands] of Object.entries(LIMIT_CASES)) {
-    // The release accepts such a script, and takes the counts for an argument.
-    const isRefused = name === WITH_RECEIVERS && version.format < 14
-    const refusal = 'refused with bad_command: invalid key-value command: counts of receivers need format 14'
-    agree(name, (pair) => pair.compare(commands(), isRefused ? refusal : undefined))
-  }
+  for (const [name, commands] of Object.entries(LIMIT_CASES)) agree(name, (pair) => pair.compare(commands()))
 
   agree('every name of a command, and unknown ones', (pair) => {
     const names = TABLE.commands.flatMap(({ name, subcommands }) => [

@@ -1,3 +1,5 @@
+import { OLDEST_MEMBER_FORMAT, RELEASES } from '../../src/core/protocol/cluster-version.ts'
+
 /** A development build of format 12, which calls itself 0.2.0. Its clusters migrate through a backup. */
 export const BEFORE_RELEASES = 'ca4a4b82007418acb36a02fd3ca5b1e67273a822'
 
@@ -7,3 +9,8 @@ export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '0.4.0': '1ca489850685b1d5f1154795045b9d47c0668c61',
   '0.5.0': '5b693b5525e343c8c6e816dcace4ac9261984e04',
 }
+
+/** The releases with a commit whose clusters the working tree can be a member of, oldest first. */
+export const SUPPORTED_RELEASES = Object.entries(RELEASES)
+  .map(([format, release]) => ({ format: Number(format), release, commit: RELEASE_COMMITS[release] as string }))
+  .filter(({ format, commit }) => format >= OLDEST_MEMBER_FORMAT && commit !== undefined)

@@ -25,20 +25,16 @@ const EXEMPT = new RegExp(
     // These are texts of the help, and errors of the builders.
     '^(ttls.ts ONLY_IF|strings.ts TTL|commands.ts NO_(CONDITION|OPERATION))$',
     // These are deleted, and the code has the same effect without them.
-    '^bit-fields.ts TOO_LONG$',
+    '^Format.(hasPagedStrings|clampsBitPosRange|scansByScore|countsReceivers|hasTaggedCursors|hasSetIfNotEqual)$',
     // These are pinned in another way: as the fields of each format, and by the digest of Lua.
-    '^(format|lua-wasm|prelude).ts ',
+    '^(format|lua-wasm|prelude).ts |^Format.redisVersion$',
   ].join('|'),
 )
 
 /** The current name of each constant that a frozen format has pinned under another one. */
 const RENAMED: Readonly<Record<string, string>> = {
-  'commands.ts MAX_KEY_BYTES': 'Format.maxKeyBytes',
-  'bit-fields.ts MAX_BYTES': 'Format.maxStringBytes',
-  'introspection.ts FEW.hash': 'members.ts MAX_COMPACT_ENTRIES.hash',
-  'introspection.ts FEW.set': 'members.ts MAX_COMPACT_ENTRIES.set',
-  'introspection.ts FEW.zset': 'members.ts MAX_COMPACT_ENTRIES.zset',
-  'introspection.ts SHORT_BYTES': 'members.ts MAX_COMPACT_BYTES',
+  'Format.maxKeyBytes': 'commands.ts MAX_KEY_BYTES',
+  'Format.maxStringBytes': 'commands.ts MAX_STRING_BYTES',
 }
 
 test('have the pinned values in each format', async () => {

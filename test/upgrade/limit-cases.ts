@@ -240,9 +240,6 @@ function* sortedScans(): Iterable<Words> {
   }
 }
 
-/** The scripts of this case carry counts of receivers, which format 13 does not know. */
-export const WITH_RECEIVERS = 'receivers'
-
 function* receivers(): Iterable<Uint8Array> {
   const keys = ['a', 'bb']
   const counts = countReceivers(keys.map(bytesOf), (kind, { length }) => (kind === 'channels' ? length : 0))
@@ -272,7 +269,7 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   ...inEachWay('field TTLs of long keys', timersOfLongKeys),
   'long keys, in opcodes and JSON commands': longKeysOfOpcodes,
   'long keys, in KEYS': longKeysOfScripts,
-  [WITH_RECEIVERS]: receivers,
+  receivers,
   ...inEachWay('BITPOS', bitRanges),
   ...inEachWay('ZSCAN', sortedScans),
   ...inEachWay('cursors of SCAN', taggedCursors),

@@ -459,12 +459,7 @@ export const bench = {
       'linearizable',
     ),
     // The load writes the number of a key into its first four bytes.
-    keySize: integer(
-      'BYTES',
-      'size of each key; at most 1024 until the cluster is upgraded from 0.3.0',
-      [4, MAX_KEY_BYTES],
-      8,
-    ),
+    keySize: integer('BYTES', 'size of each key', [4, MAX_KEY_BYTES], 8),
     valueSize: integer('BYTES', 'size of each value', [0, MAX_VALUE_BYTES], 8),
     sessions: toggle('use sessions, so that retried commands are applied exactly once', true),
     warmup: decimal('SECONDS', 'warm-up time before measuring', [0, 3600], 2),

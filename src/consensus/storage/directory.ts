@@ -369,7 +369,7 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
         `but this binary supports only ${clusterVersionText(known)}`,
     )
   }
-  refuseOld(path, identity.formatVersion)
+  refuseOldMember(path, identity)
   if (identity.cluster !== owner.cluster) {
     throw foreign(path, `belongs to cluster ${identity.cluster}, not ${owner.cluster}`)
   }
@@ -377,6 +377,14 @@ function compare(path: string, identity: IdentityFile, owner: Owner): void {
   if (machineKind !== (owner.machineKind ?? '')) {
     throw foreign(path, `belongs to ${machineKind === '' ? 'another state machine' : `a ${machineKind}`}`)
   }
+}
+
+/**
+ * Like {@link refuseOld}, for the format in an identity. A learner's placeholder passes: only its checkpoints tell
+ * whether it has joined a cluster, and in which format.
+ */
+export function refuseOldMember(path: string, { id, formatVersion }: Owner): void {
+  if (id !== LEARNER_ID || formatVersion !== MIN_CLUSTER_VERSION.format) refuseOld(path, formatVersion)
 }
 
 /** Throws an `EpaxosError` with code `foreign_directory` if this binary can no longer be a member in that format. */

@@ -75,7 +75,7 @@ export interface HandshakeState {
   readonly clusterId: string | null
   /** Every member has recorded all members, so this replica participates (protocol.md §9). */
   readonly bootstrapped: boolean
-  /** The memory limit of a learner, in bytes. Release 0.3.0 omits a limit that the operator has set. */
+  /** The memory limit of a learner, in bytes. */
   readonly memoryLimit?: number | undefined
 }
 

@@ -5,8 +5,8 @@
  */
 export const FORMAT_VERSION = 15
 
-/** The oldest format version in which this binary can be a member. */
-export const OLDEST_MEMBER_FORMAT = 13
+/** The oldest format version in which this binary can be a member: that of the previous release. */
+export const OLDEST_MEMBER_FORMAT = 15
 
 /** The release that introduced each format. These formats are frozen: their bytes, and what their commands do. */
 export const RELEASES: Readonly<Record<number, string>> = { 13: '0.3.0', 14: '0.4.0', 15: '0.5.0' }
@@ -28,8 +28,8 @@ export const OWN_CLUSTER_VERSION: ClusterVersion = { format: FORMAT_VERSION, mac
 /** The last format that changed what a `RawNode` sends or stores. It has no upgrade, so it ignores later ones. */
 export const RAW_NODE_VERSION: ClusterVersion = { format: 13, machine: 0 }
 
-/** The version of a replica that does not belong to a cluster yet. */
-export const MIN_CLUSTER_VERSION: ClusterVersion = { format: OLDEST_MEMBER_FORMAT, machine: 0 }
+/** The version that a learner of any release claims and stores, until it belongs to a cluster. */
+export const MIN_CLUSTER_VERSION: ClusterVersion = { format: 13, machine: 0 }
 
 /** Whether a binary that supports versions up to `supported` can take part in an epoch with this cluster version. */
 export function supports(supported: ClusterVersion, clusterVersion: ClusterVersion): boolean {

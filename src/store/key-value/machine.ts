@@ -126,7 +126,7 @@ export class KeyValueMachine implements StateMachine {
       names: calls.names,
       useVersion: ({ format, machine }) => {
         this.format = keyspace.format = formatOf(format)
-        calls.use(this.format, machine)
+        calls.use(machine)
       },
     }
     this.#applier = new Applier(this.#state, scripts, this.calls, this.profiler)

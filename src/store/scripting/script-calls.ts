@@ -7,6 +7,7 @@ import { type CommandDefinition, timeoutOf } from '../commands/handler/definitio
 import type { BoundArguments } from '../commands/handler/key-specs.ts'
 import { mayAccess } from '../commands/permission.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
+import { MAX_KEY_BYTES } from '../encoding/commands.ts'
 import { hashNamespaceOf, hashOrder, namespaceOf } from '../encoding/namespaces.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import { addNamespace, declaredKeys, MAX_NAMESPACES, type SentScript } from '../encoding/script-command.ts'
@@ -65,7 +66,7 @@ export class ScriptCalls {
     if (isReadOnly && definition.isWrite) throw new ReplyError(READ_ONLY)
     const { database } = this
     const bound = definition.bind(call, database)
-    checkKeyLengths(bound.keys, this.format)
+    checkKeyLengths(bound.keys)
     if (definition.blocks !== null && definition.blocks.type !== 'stream') timeoutOf(call, definition.blocks.timeoutAt)
     if (!this.#isAuthorized(definition, bound)) throw new ReplyError(NO_ACCESS)
     if (!this.#script.isWide) this.#checkScope(bound)
@@ -88,7 +89,7 @@ export class ScriptCalls {
     let isPlain = !bound.isWide
     for (const key of bound.keys) isPlain &&= isPlainlyInScope(this.#script, key)
     if (isPlain) return
-    this.#footprint ??= new ScriptFootprint(this.#script, this.format)
+    this.#footprint ??= new ScriptFootprint(this.#script)
     this.#footprint.check(bound)
   }
 
@@ -119,8 +120,8 @@ class ScriptFootprint {
   readonly #written = new Map<number, number>()
   readonly #read = new Map<number, number>()
 
-  constructor(script: SentScript, format: Format) {
-    for (const key of declaredKeys(script, format)) {
+  constructor(script: SentScript) {
+    for (const key of declaredKeys(script)) {
       const hasTag = hashOrder(key)
       add(this.#written, hashed)
       if (!hasTag && !isReserved(key)) add(this.#read, namespaceOf(key))
@@ -154,8 +155,8 @@ function has(hashes: Map<number, number>, { lo, hi }: KeyHash): boolean {
 }
 
 /** Throws a `ReplyError` if one of these keys of the store is too long. */
-export function checkKeyLengths(keys: readonly Uint8Array[], { maxKeyBytes }: Format): void {
+export function checkKeyLengths(keys: readonly Uint8Array[]): void {
   for (const { length } of keys) {
-    if (length > maxKeyBytes) throw new ReplyError(`ERR a key has at most ${maxKeyBytes} bytes`)
+    if (length > MAX_KEY_BYTES) throw new ReplyError(`ERR a key has at most ${MAX_KEY_BYTES} bytes`)
   }
 }

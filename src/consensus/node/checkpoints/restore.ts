@@ -6,6 +6,7 @@ import {
   clusterVersionOf,
   clusterVersionText,
   OLDEST_MEMBER_FORMAT,
+  RELEASES,
   supports,
 } from '../../../core/protocol/cluster-version.ts'
 import { CoreHandle } from '../../../core/protocol/handle.ts'
@@ -111,7 +112,7 @@ async function restoreStateBefore(options: RestoreOptions, reader: CheckpointRea
   const { header, number } = reader
   const { previous: members } = epochStartOf(reader) as EpochStart
   if (members.clusterVersion.format < OLDEST_MEMBER_FORMAT) {
-    const todo = 'run the version that wrote it, until it has written a checkpoint'
+    const todo = `run version ${RELEASES[OLDEST_MEMBER_FORMAT]} until it logs "checkpoint taken"`
     throw new EpaxosError(ErrorCode.foreignDirectory, `the state is still in an older format: ${todo}`)
   }
   const engine = await makeEngine(members)

@@ -1,6 +1,6 @@
 import { availableMemory } from '../../../consensus/system/memory.ts'
-import { BASELINE_FORMAT } from '../../../store/base/format.ts'
 import { localKeys } from '../../../store/requests.ts'
+import { REDIS_VERSION } from '../../../store/scripting/lua/prelude.ts'
 import type { Port } from '../planning/call.ts'
 import type { CommandTotals } from '../state/statistics.ts'
 
@@ -34,20 +34,15 @@ function textOf(name: string, section: Section): string {
   return [title, ...Object.entries(section).map(([field, value]) => `${field}:${value}`), ''].join('\r\n')
 }
 
-/** A client keeps the version of its handshake, so a replica reports the lowest until it knows its cluster's format. */
-export function redisVersionOf({ replica, store }: Pick<Port, 'replica' | 'store'>): string {
-  return (replica.clusterId === null ? BASELINE_FORMAT : store.format).redisVersion
-}
-
 function mebibytes(bytes: number): string {
   return `${(bytes / 2 ** 20).toFixed(2)}M`
 }
 
 const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
-  server: ({ port, sinceMs, runtime, shards, replica, store }) => {
+  server: ({ port, sinceMs, runtime, shards }) => {
     const seconds = Math.floor((runtime.now() - sinceMs) / 1000)
     return {
-      redis_version: redisVersionOf({ replica, store }),
+      redis_version: REDIS_VERSION,
       redis_mode: modeOf({ shards }),
       // Redisson derives the size of `long` in Lua's `struct` from this. Ours is that of Linux on every platform.
       os: 'Linux',

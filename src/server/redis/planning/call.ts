@@ -1,11 +1,12 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
 import type { Requests } from '../../../consensus/node/base/requests.ts'
 import type { Subscribers } from '../../../consensus/node/subscribers.ts'
-import { BASELINE_FORMAT, type Format } from '../../../store/base/format.ts'
+import type { Format } from '../../../store/base/format.ts'
 import { parseInteger } from '../../../store/commands/handler/arguments.ts'
 import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import type { KeyPositions } from '../../../store/commands/handler/key-specs.ts'
 import { checkedName, checkedPattern } from '../../../store/commands/keys/whole-databases.ts'
+import { MAX_KEY_BYTES } from '../../../store/encoding/commands.ts'
 import { storedKey } from '../../../store/encoding/databases.ts'
 import { checkKeyLengths } from '../../../store/scripting/script-calls.ts'
 import type { Accounts, Principal } from '../../auth/accounts.ts'
@@ -162,7 +163,7 @@ export class RedisCall {
   /** The store key for the argument, in the client's selected database. Throws if it is too long. */
   key(at: number): Uint8Array {
     const key = storedKey(this.session.database, this.bytes(at))
-    if (key.length > BASELINE_FORMAT.maxKeyBytes) checkKeyLengths([key], this.port.store.format)
+    if (key.length > MAX_KEY_BYTES) checkKeyLengths([key])
     return key
   }
 

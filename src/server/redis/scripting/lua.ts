@@ -1,23 +1,17 @@
-import { BASELINE_FORMAT, type Format, LATEST_FORMAT } from '../../../store/base/format.ts'
 import { Interpreter } from '../../../store/scripting/lua/interpreter.ts'
 import { compileLua } from '../../../store/scripting/lua/memory.ts'
 
-/** By the version of Redis that their scripts see. They are stateless, so all replicas of a process share them. */
-const interpreters = new Map<string, Interpreter>()
+/** It is stateless, so all replicas of a process share it. */
+let interpreter: Interpreter | undefined
 
-/** The interpreter that runs and checks the scripts of a format, created on first use. */
-export function lua({ redisVersion }: Format): Interpreter {
-  let interpreter = interpreters.get(redisVersion)
-  if (interpreter === undefined) {
-    interpreter = new Interpreter(redisVersion)
-    interpreters.set(redisVersion, interpreter)
-  }
+/** The interpreter that runs and checks scripts, created on first use. */
+export function lua(): Interpreter {
+  interpreter ??= new Interpreter()
   return interpreter
 }
 
 /** Initializes Lua ahead of the first script: that takes about 20 ms, too long for a turn of a replica. */
 export async function prepareLua(): Promise<void> {
   await compileLua()
-  // The format of the cluster is not known yet, and can change.
-  for (const format of [BASELINE_FORMAT, LATEST_FORMAT]) lua(format)
+  lua()
 }

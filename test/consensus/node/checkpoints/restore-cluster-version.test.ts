@@ -57,7 +57,7 @@ test('is one that the binary supports, even if the state is that of the previous
     (why) => why,
   )
   assert.is(error?.code, 'foreign_directory', String(error?.stack))
-  assert.match(error.message, 'run the version that wrote it')
+  assert.match(error.message, /run version \d\S+ until it logs "checkpoint taken"/)
 })
 
 test.run()
