@@ -3,10 +3,11 @@
  * complete, and has taken much less time than the round trip, the link is mostly idle. Further Asks then follow at the
  * pace of the responses, so that no queue builds up. A gap, or a response that was cut short, ends that.
  */
-import { mayRepeat } from './allowance.ts'
+
 import type { Context } from './context.ts'
 import type { AskInFlight, Row } from './instance.ts'
 import { type Ask, MessageType } from './messages.ts'
+import { mayRepeat } from './quota.ts'
 
 /** The maximum number of slots in one Ask. */
 export const ASK_COUNT = 256

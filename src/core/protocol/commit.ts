@@ -1,5 +1,4 @@
 import type { Vector } from '../engine/engine.ts'
-import { chargeResponse, lackingFrom, mayRespond, respondTruncated } from './allowance.ts'
 import { assert, contradiction } from './assert.ts'
 import type { Context } from './context.ts'
 import type { CommitPath } from './effects.ts'
@@ -8,6 +7,7 @@ import type { Instance } from './instance.ts'
 import { type Batch, batchBytes, CommandKind, type Commit, MessageType, Mode } from './messages.ts'
 import { isSpilled } from './open-batches.ts'
 import { addVote, hasVote, type Votes } from './quorums.ts'
+import { chargeResponse, lackingFrom, mayRespond, respondTruncated } from './quota.ts'
 import { wakeReads } from './reads.ts'
 import { type ComRecord, RecordType } from './records.ts'
 

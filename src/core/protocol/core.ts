@@ -1,7 +1,6 @@
 import type { InstanceId, Vector } from '../engine/engine.ts'
 import { withoutRepeatedReads } from '../engine/footprint.ts'
 import { onAccept, onAcceptOk } from './accept.ts'
-import { lackingFrom, onTruncated } from './allowance.ts'
 import { assert } from './assert.ts'
 import { onCommit } from './commit.ts'
 import { Context, type CoreOptions } from './context.ts'
@@ -23,6 +22,7 @@ import {
 import type { Read } from './open-reads.ts'
 import { onPreAccept, onPreAcceptOk, propose } from './preaccept.ts'
 import type { Votes } from './quorums.ts'
+import { lackingFrom, onTruncated } from './quota.ts'
 import { followRows, reachOf, whyOutOfRange } from './ranges.ts'
 import {
   beginReads,

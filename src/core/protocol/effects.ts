@@ -69,7 +69,7 @@ export class ProtocolCounts {
   /** Peers that were suspected to be down but were only slow. */
   falseSuspicions = 0
   readonly drops: Record<DropReason, number> = { epoch: 0, slot: 0, field: 0, heartbeat: 0, ballot: 0 }
-  /** Peer requests that exceeded their allowance and got no response. */
+  /** Peer requests that exceeded their quota and got no response. */
   deferred = 0
   /** Keys read without the log: by a quorum, or up to a given vector. */
   reads = 0

@@ -1,5 +1,4 @@
 import { resendAccept } from './accept.ts'
-import { chargeResponse, mayBeginRecovery, mayRespondToAsk, renewAllowances, respondTruncated } from './allowance.ts'
 import { ASK_COUNT, askAhead, askNext, completeAsks, responseRoom } from './ask-window.ts'
 import { askFor, requested, sendCommit } from './commit.ts'
 import type { Context } from './context.ts'
@@ -8,6 +7,7 @@ import { type Ask, MessageType, type Nack, type TryRecover } from './messages.ts
 import type { Peer } from './peers.ts'
 import { decidePreAccept, resendPreAccept } from './preaccept.ts'
 import { addVote, type Votes } from './quorums.ts'
+import { chargeResponse, mayBeginRecovery, mayRespondToAsk, renewQuotas, respondTruncated } from './quota.ts'
 import { rejectsBallotJump } from './ranges.ts'
 import { decideRecover, postpone, recover, resendRecover } from './recover.ts'
 import { resendValidate, resendWaiting } from './validate.ts'
@@ -31,7 +31,7 @@ export function checkOpenInstances(context: Context): void {
   if (context.timedAttempts.size > 0) expireTimeouts(context)
   if (context.nowMs < context.nextCheckMs) return
   context.nextCheckMs = context.nowMs + context.timing.checkIntervalMs
-  renewAllowances(context)
+  renewQuotas(context)
   for (const row of context.rows) {
     askForMissing(context, row)
     let seen = 0
@@ -214,7 +214,7 @@ export function onTryRecover(context: Context, from: number, message: TryRecover
   // A ballot was recently promised to another replica, which may still finish the instance.
   const busy = instance.ballot > 0 && instance.dueMs > context.nowMs
   if (busy || !mayBeginRecovery(context, from)) return
-  context.peers.of(from).allowance.recoveries--
+  context.peers.of(from).quota.recoveries--
   instance.tries++
   postpone(context, instance)
   recover(context, instance)
@@ -281,7 +281,7 @@ export function onAsk(context: Context, from: number, message: Ask): void {
     isReported = true
   }
   for (let slot = message.slot; slot < end && bytes < maxBytes && mayRespondToAsk(context, from); slot++) {
-    context.peers.of(from).allowance.slots--
+    context.peers.of(from).quota.slots--
     const instance = row.find(slot)
     if (instance === undefined) {
       if (context.isTruncated(message.row, slot)) gone(slot)

@@ -47,10 +47,10 @@ class SuspicionTimeout {
 
 /**
  * The work that the requests of one peer may cause on this replica between two checks (`timing.checkIntervalMs`).
- * Requests are cheap and responses are not, so a request beyond the allowance is dropped like a lost message, and the
+ * Requests are cheap and responses are not, so a request beyond the quota is dropped like a lost message, and the
  * peer retries it.
  */
-interface Allowance {
+interface Quota {
   /** Bytes of batches, across all responses. */
   bytes: number
   /** Commits and promises. */
@@ -63,7 +63,7 @@ interface Allowance {
   keys: number
 }
 
-export const ALLOWANCE: Readonly<Allowance> = {
+export const QUOTA: Readonly<Quota> = {
   bytes: 1 << 20,
   responses: 1024,
   slots: 8192,
@@ -119,7 +119,7 @@ export interface Peer {
   lacking: { readonly row: number; readonly slot: number } | null
   readonly suspicionTimeout: SuspicionTimeout
   /** The remaining work that the peer's requests may cause until the next check. */
-  readonly allowance: Allowance
+  readonly quota: Quota
   /** The number of consecutive checkpoint requests on this link that no checkpoint of this replica could satisfy. */
   checkpointRefusals: number
   /** The highest durable journal value that the peer has reported. */
@@ -179,7 +179,7 @@ export class Peers {
       rowFloor: 0,
       lacking: null,
       suspicionTimeout: new SuspicionTimeout(suspectMs),
-      allowance: { ...ALLOWANCE },
+      quota: { ...QUOTA },
       checkpointRefusals: 0,
       journal: 0,
       refuses: Refuses.nothing,

@@ -1,11 +1,11 @@
 import type { Vector } from '../engine/engine.ts'
 import { EVERYTHING, type Footprint, isSameHash, type KeyHash } from '../engine/footprint.ts'
-import { mayRespondToProbe } from './allowance.ts'
 import type { Context } from './context.ts'
 import { union, zeros } from './executed.ts'
 import { CommandKind, MAX_PROBE_KEYS, MessageType, type Probe, type ProbeOk, type Writer } from './messages.ts'
 import type { OpenProbe, Read, WaitingRead } from './open-reads.ts'
 import { addVote, countVotes, hasVote } from './quorums.ts'
+import { mayRespondToProbe } from './quota.ts'
 import { reachOf } from './ranges.ts'
 
 /**

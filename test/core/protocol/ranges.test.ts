@@ -275,7 +275,7 @@ test('slots and ballots near their limits do not stop a replica from deciding it
   cluster.run(() => victim.executed.includes('again'), 2000)
 })
 
-test('a flood of requests is served up to the allowance of the peer, and resumes at the next check', () => {
+test('a flood of requests is served up to the quota of the peer, and resumes at the next check', () => {
   const cluster = new Cluster({ replicas: 3, makeEngine: wasmEngine.make })
   for (let i = 0; i < 2000; i++) cluster.replica(1).propose(batch(`${i}`, `k${i}`))
   cluster.deliverAll()

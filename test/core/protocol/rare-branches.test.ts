@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { DurablyExecuted } from '../../../src/core/protocol/executed.ts'
 import { tryDecodeMembership } from '../../../src/core/protocol/membership-bytes.ts'
 import { CommandKind, MessageType } from '../../../src/core/protocol/messages.ts'
-import { ALLOWANCE } from '../../../src/core/protocol/peers.ts'
+import { QUOTA } from '../../../src/core/protocol/peers.ts'
 import { MAX_BALLOT, MAX_BALLOT_JUMP } from '../../../src/core/protocol/quorums.ts'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { throws } from '../../support/throws.ts'
@@ -89,13 +89,13 @@ test('an instance whose ballots are exhausted is not recovered', () => {
   assert.equal(story.cluster.find({ type: recover }), [])
 })
 
-test('requests about a committed instance get no more Commits than the allowance of the peer', () => {
+test('requests about a committed instance get no more Commits than the quota of the peer', () => {
   const story = new Story(3, wasmEngine)
   story.propose(0, 'a')
   story.deliverAmong(0, 1)
   story.lose()
-  for (let count = 0; count <= ALLOWANCE.responses; count++) story.at(0).receive(2, { ...NOOP, ballot: 3 })
-  assert.is(story.cluster.find({ type: commit }).length, ALLOWANCE.responses)
+  for (let count = 0; count <= QUOTA.responses; count++) story.at(0).receive(2, { ...NOOP, ballot: 3 })
+  assert.is(story.cluster.find({ type: commit }).length, QUOTA.responses)
 })
 
 test('a snapshot whose sender has truncated what has not executed here is a contradiction', () => {

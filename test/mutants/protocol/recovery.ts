@@ -263,7 +263,7 @@ export const RECOVERY: readonly Mutant[] = [
   },
   {
     name: 'a request for commits waits while the link is congested',
-    patches: [{ file: 'core/protocol/allowance.ts', from: ' && nowMs < peer.repeatedMs + peer.roundTripMs', to: '' }],
+    patches: [{ file: 'core/protocol/quota.ts', from: ' && nowMs < peer.repeatedMs + peer.roundTripMs', to: '' }],
     detector: { by: 'test', file: 'core/protocol/outages.test.ts' },
   },
   {

@@ -14,7 +14,7 @@ export const MAX_ROUND_TRIPS = 1.15
 const COMMAND_BYTES = 128
 const INSTANCE_BYTES = 400
 
-/** The additional allowance for the record of change sums that may follow an instance. */
+/** The additional margin for the record of change sums that may follow an instance. */
 const SUM_BYTES = 64
 
 interface PipelineCost {

@@ -329,7 +329,7 @@ test('more keys than a probe holds go in several', () => {
   assert.ok(reads.every(({ done }) => done))
 })
 
-test('a flood of probes gets no responses beyond the allowance', () => {
+test('a flood of probes gets no responses beyond the quota', () => {
   const story = new Story(3, wasmEngine)
   const { core } = story.at(1)
   const keys = new Uint32Array(2 * MAX_PROBE_KEYS)

@@ -1,16 +1,16 @@
 import type { InstanceId } from '../engine/engine.ts'
 import type { Context } from './context.ts'
 import { MessageType, type Truncated } from './messages.ts'
-import { ALLOWANCE } from './peers.ts'
+import { QUOTA } from './peers.ts'
 import { hasVote } from './quorums.ts'
 
-export function renewAllowances(context: Context): void {
-  for (const { allowance } of context.peers.others) Object.assign(allowance, ALLOWANCE)
+export function renewQuotas(context: Context): void {
+  for (const { quota } of context.peers.others) Object.assign(quota, QUOTA)
 }
 
-/** Whether the peer may get one more response. The last response may exceed the byte allowance. */
+/** Whether the peer may get one more response. The last response may exceed the byte quota. */
 export function mayRespond(context: Context, peer: number): boolean {
-  const { bytes, responses } = context.peers.of(peer).allowance
+  const { bytes, responses } = context.peers.of(peer).quota
   return isLeft(context, bytes > 0 && responses > 0)
 }
 
@@ -19,8 +19,8 @@ export function mayRespond(context: Context, peer: number): boolean {
  * a peer that is catching up can still take part in recoveries.
  */
 export function mayRespondToAsk(context: Context, peer: number): boolean {
-  const { bytes, responses, slots } = context.peers.of(peer).allowance
-  return isLeft(context, bytes > ALLOWANCE.bytes / 2 && responses > ALLOWANCE.responses / 2 && slots > 0)
+  const { bytes, responses, slots } = context.peers.of(peer).quota
+  return isLeft(context, bytes > QUOTA.bytes / 2 && responses > QUOTA.responses / 2 && slots > 0)
 }
 
 /**
@@ -39,14 +39,14 @@ const PROBE_KEYS = 16
 
 /** Charges the peer for a Probe with this many keys. Returns whether the Probe may get a response. */
 export function mayRespondToProbe(context: Context, peer: number, keys: number): boolean {
-  const { allowance } = context.peers.of(peer)
-  const may = isLeft(context, allowance.keys > 0)
-  if (may) allowance.keys -= keys + PROBE_KEYS
+  const { quota } = context.peers.of(peer)
+  const may = isLeft(context, quota.keys > 0)
+  if (may) quota.keys -= keys + PROBE_KEYS
   return may
 }
 
 export function mayBeginRecovery(context: Context, peer: number): boolean {
-  return isLeft(context, context.peers.of(peer).allowance.recoveries > 0)
+  return isLeft(context, context.peers.of(peer).quota.recoveries > 0)
 }
 
 function isLeft(context: Context, left: boolean): boolean {
@@ -55,9 +55,9 @@ function isLeft(context: Context, left: boolean): boolean {
 }
 
 export function chargeResponse(context: Context, peer: number, bytes: number): void {
-  const { allowance } = context.peers.of(peer)
-  allowance.bytes -= bytes
-  allowance.responses--
+  const { quota } = context.peers.of(peer)
+  quota.bytes -= bytes
+  quota.responses--
 }
 
 /**
