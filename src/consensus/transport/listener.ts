@@ -39,10 +39,10 @@ export const MAX_UNAUTHENTICATED = 64
 const MAX_RESPONSE_BACKPRESSURE_BYTES = 64 << 10
 
 /**
- * A link that delivers some bytes between two pings, but fewer than this, carries only heartbeats and has no backlog. A
+ * A link that delivers some bytes between two pings, but fewer than this, carries only heartbeats and queues nothing. A
  * link that delivers nothing may be in the middle of a large frame.
  */
-const BACKLOG_BYTES = 8192
+const BUSY_LINK_BYTES = 8192
 
 /** A link without a byte for this long is closed; the dialler pings far more often. */
 const SILENT_LINK_MS = 8000
@@ -153,7 +153,7 @@ export class Listener {
     this.#cancelPings = this.#options.schedule(PING_INTERVAL_MS, () => {
       this.#cancelPings = null
       for (const link of this.#admitted.values()) {
-        if (link.receivedBytes === 0 || link.receivedBytes >= BACKLOG_BYTES) link.socket?.ping()
+        if (link.receivedBytes === 0 || link.receivedBytes >= BUSY_LINK_BYTES) link.socket?.ping()
         link.receivedBytes = 0
       }
       if (this.#admitted.size > 0) this.#pingLater()

@@ -30,7 +30,7 @@ import { countMessages, frames } from '../../core/codec/frame.ts'
 import { MAX_FRAME_BYTES } from '../../core/codec/primitives/limits.ts'
 import { localUsers } from '../../store/requests.ts'
 import { type Exchange, proofOf } from '../../store/users/credentials.ts'
-import { Backlog } from './backlog.ts'
+import { PendingRequests } from './pending-requests.ts'
 
 /** A connection is closed if its client does not send its part of the handshake in this time. */
 const HANDSHAKE_TIMEOUT_MS = 3000
@@ -124,8 +124,8 @@ class ClientConnection {
   unsentBytes = 0
   /** The memory of an incomplete message, and the room that is reserved for its next chunks. */
   inputBytes = 0
-  readonly backlog = new Backlog()
-  /** Whether the backlog pauses the socket. */
+  readonly pending = new PendingRequests()
+  /** Whether the pending requests pause the socket. */
   isFull = false
   /** The bytes in the socket's own buffer, when they were last counted. */
   bufferedBytes = 0
@@ -149,12 +149,12 @@ class ClientConnection {
   /** Makes the account count what is in memory now. It may disconnect any client, including this one. */
   count(): void {
     const { account } = this
-    const more = this.inputBytes + this.backlog.heldBytes + this.inFlightBytes + this.#outputBytes - account.bytes
+    const more = this.inputBytes + this.pending.heldBytes + this.inFlightBytes + this.#outputBytes - account.bytes
     if (more > 0) account.take(more)
     else account.release(-more)
   }
 
-  /** Reads from the socket again, unless the backlog is full or a reservation waits. */
+  /** Reads from the socket again, unless too much input is pending or a reservation waits. */
   resume(): void {
     if (!this.#isPaused) this.socket?.resume?.()
   }
@@ -272,9 +272,9 @@ export class ClientWebSockets {
     if (connection.stage === 'admitted') {
       const requests = countMessages(bytes)
       connection.account.share.received(bytes.length, requests)
-      // The usual message is a single request that may run at once, and it bypasses the backlog.
-      if (requests !== 1 || connection.backlog.bytes > 0 || this.#ask(connection, bytes.length) === 0) {
-        connection.backlog.add(bytes)
+      // The usual message is a single request that may run at once, and is never pending.
+      if (requests !== 1 || connection.pending.bytes > 0 || this.#ask(connection, bytes.length) === 0) {
+        connection.pending.add(bytes)
         return this.#runTurns(connection, 0, 0)
       }
     }
@@ -288,24 +288,24 @@ export class ClientWebSockets {
    * @param refusals how many late requests may be refused without a turn
    */
   #runTurns(connection: ClientConnection, work: number, refusals: number): void {
-    const { backlog, account } = connection
+    const { pending, account } = connection
     const { budget } = this.#replica
-    for (let [leftWork, leftRefusals] = [work, refusals]; backlog.bytes > 0; ) {
+    for (let [leftWork, leftRefusals] = [work, refusals]; pending.bytes > 0; ) {
       // A refusal is cheap only for a small message.
-      account.share.setDeadline(backlog.firstBytes <= budget.smallBytes)
-      const isLate = account.share.isLate(backlog.bytes)
+      account.share.setDeadline(pending.firstBytes <= budget.smallBytes)
+      const isLate = account.share.isLate(pending.bytes)
       if (leftWork <= 0 && !(isLate && leftRefusals-- > 0)) {
-        leftWork = this.#ask(connection, backlog.bytes)
+        leftWork = this.#ask(connection, pending.bytes)
         if (leftWork === 0) break
       }
-      const request = backlog.take()
+      const request = pending.take()
       const group = this.#handle(connection, request, isLate)
       const commands = group === null || isLate || isWatch(group) ? 0 : readU32(group, GROUP_COUNT_AT)
       leftWork -= request.length + Math.max(commands * (COMMAND_WORK + account.share.extraWork), COMMAND_WORK)
     }
-    backlog.retain()
+    pending.retain()
     const wasFull = connection.isFull
-    connection.isFull = backlog.bytes > 0 && (backlog.heldBytes >= READ_AHEAD_BYTES || !budget.hasSpareRoom)
+    connection.isFull = pending.bytes > 0 && (pending.heldBytes >= READ_AHEAD_BYTES || !budget.hasSpareRoom)
     if (connection.isFull) connection.socket?.pause?.()
     else if (wasFull) connection.resume()
     connection.count()
@@ -548,7 +548,7 @@ export class ClientWebSockets {
     connection.unsubscribe()
     this.#connections.delete(connection)
     if (connection.stage !== 'admitted') this.#endHandshake(connection)
-    connection.backlog.clear()
+    connection.pending.clear()
     connection.parts = []
     connection.unsent = []
   }

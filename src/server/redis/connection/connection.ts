@@ -415,14 +415,14 @@ export class RedisConnection implements Wire {
 
   /** Returns the work that the next group may have, or 0 if the connection must wait for its turn. */
   #takeTurn(): number {
-    const { backlog, retries } = this.#pipeline
+    const { pending, retries } = this.#pipeline
     const { share } = this.#account
     const granted = this.#turnWork
     this.#turnWork = 0
     if (granted > 0) return granted
     // A large command was admitted when it began, and others wait behind a blocking command that has begun.
     if (this.#parser.isLarge || this.session.endWait !== null) return MIN_TURN_WORK
-    const work = share.ask(this.#parser.waiting + backlog.bytes, this.#onTurn)
+    const work = share.ask(this.#parser.waiting + pending.bytes, this.#onTurn)
     if (work === 0 && this.#parser.waiting <= LOGIN_BYTES && !this.session.isAdmitted) {
       share.cancel()
       return MIN_TURN_WORK
@@ -524,7 +524,7 @@ export class RedisConnection implements Wire {
   /** Passes the next group to the pipeline. Returns false if there is none, or if it must wait. */
   #submitNext(): boolean {
     const pipeline = this.#pipeline
-    if (!this.#hasInput && pipeline.backlog.isEmpty) {
+    if (!this.#hasInput && pipeline.pending.isEmpty) {
       if (pipeline.first !== undefined) return false
       this.session.commandBytes = 0
       pipeline.retries.isPipeline = pipeline.retries.hasWaited = false
@@ -535,7 +535,7 @@ export class RedisConnection implements Wire {
     const turnWork = this.#takeTurn()
     if (turnWork === 0) return false
     const group = pipeline.nextGroup(turnWork)
-    if (pipeline.backlog.isEmpty) this.#addInput(group)
+    if (pipeline.pending.isEmpty) this.#addInput(group)
     if (group.isEmpty || (group.isLocal && pipeline.postpone(group))) return false
     pipeline.submit(group, this.#options.requesters.of(this.session))
     return true
@@ -551,7 +551,7 @@ export class RedisConnection implements Wire {
   get #mayCollect(): boolean {
     const { session } = this
     if (!this.#budget.isSpent || session.heldBytes <= this.#budget.smallBytes || session.endWait !== null) return true
-    const hasNext = this.#pipeline.first === undefined && (this.#parser.waiting > 0 || !this.#pipeline.backlog.isEmpty)
+    const hasNext = this.#pipeline.first === undefined && (this.#parser.waiting > 0 || !this.#pipeline.pending.isEmpty)
     // The parser asks for the memory of a large command.
     if (!hasNext || this.#parser.isLarge) return true
     this.#lacksMemory = !this.#reserve(GROUP_BYTES)
@@ -569,7 +569,7 @@ export class RedisConnection implements Wire {
   #addInput(group: PlanGroup): void {
     const { session } = this
     if (group.isFirst && group.isEmpty) session.commandBytes = 0
-    const { backlog } = this.#pipeline
+    const { pending } = this.#pipeline
     const [restBytes, oldBytes] = [this.#parser.waiting - READ_AHEAD_BYTES, group.bytes]
     const roomBytes = this.#groupRoom
     try {
@@ -577,7 +577,7 @@ export class RedisConnection implements Wire {
         const plan = this.#nextPlan(group, group.isFirst && group.isEmpty)
         if (plan === null) break
         if (!group.add(plan, session.principal)) {
-          backlog.prepend([plan], session.principal)
+          pending.prepend([plan], session.principal)
           break
         }
         if (roomBytes < Number.POSITIVE_INFINITY && group.heldBytes >= roomBytes) break
@@ -588,7 +588,7 @@ export class RedisConnection implements Wire {
       this.#recorder.enqueue(new PendingCall())
       group.add(refused(`ERR ${error.message}`), session.principal)
     }
-    backlog.credit.arrived(group.bytes - oldBytes)
+    pending.credit.arrived(group.bytes - oldBytes)
   }
 
   #nextPlan(group: PlanGroup, isFirst: boolean): Plan | null {

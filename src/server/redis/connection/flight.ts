@@ -15,9 +15,9 @@ export class Flight {
   /** The size of its results, and until they arrive an estimate, which only limits the depth of the pipeline. */
   resultBytes = 0
   expectedBytes = 0
-  /** The group has no effect, and its plans have returned to the backlog. */
+  /** The group has no effect, and its plans are pending again. */
   isRecalled = false
-  /** The group was refused, and returns to the backlog without replies. */
+  /** The group was refused, and its plans become pending again without replies. */
   isRetried = false
 
   constructor(group: PlanGroup) {

@@ -10,8 +10,8 @@ import { ErrorCode } from '../../../core/base/errors.ts'
 import { localKeys } from '../../../store/requests.ts'
 import type { Port } from '../planning/call.ts'
 import { type FollowUp, isLongAttempt, PlanGroup } from '../planning/group.ts'
-import { Backlog, bytesOf } from './backlog.ts'
 import { Flight, retained, UndeliveredPops } from './flight.ts'
+import { bytesOf, PendingPlans } from './pending-plans.ts'
 import { Retries } from './retries.ts'
 
 /** No group is added while this much is in flight. */
@@ -54,7 +54,7 @@ export interface PipelineListener {
  * all are quorum reads, or all are in one stream. A group of local reads overlaps with no other.
  */
 export class Pipeline {
-  readonly backlog = new Backlog()
+  readonly pending = new PendingPlans()
   readonly retries: Retries
   readonly #port: Pick<Port, 'replica' | 'runtime'>
   readonly #account: Account
@@ -68,7 +68,7 @@ export class Pipeline {
   #resultBytes = 0
   #expectedBytes = 0
   #writes = 0
-  /** The `argumentBytes` of the postponed plans, which the backlog does not count. */
+  /** The `argumentBytes` of the postponed plans, which {@link pending} does not count. */
   #postponedBytes = 0
   /** The moving average of the result bytes per plan. */
   #usualBytes = 0
@@ -98,7 +98,7 @@ export class Pipeline {
 
   /** Whether any planned command has no reply yet. */
   get isBusy(): boolean {
-    return !this.#signal.aborted && (this.#flights.length > 0 || !this.backlog.isEmpty)
+    return !this.#signal.aborted && (this.#flights.length > 0 || !this.pending.isEmpty)
   }
 
   /**
@@ -121,7 +121,7 @@ export class Pipeline {
 
   /** The memory of the planned commands, and of their results, in bytes. */
   get heldBytes(): number {
-    return this.backlog.heldBytes + this.#postponedBytes + this.#groupBytes + this.#resultBytes
+    return this.pending.heldBytes + this.#postponedBytes + this.#groupBytes + this.#resultBytes
   }
 
   /** Whether a group may be submitted now. */
@@ -131,7 +131,7 @@ export class Pipeline {
     return this.#resultBytes + this.#expectedBytes < MAX_RESULT_BYTES && !this.retries.isPaused
   }
 
-  /** Starts the next group, for a turn of this much work, with the plans of the backlog. */
+  /** Starts the next group, for a turn of this much work, with the pending plans. */
   nextGroup(turnWork: number): PlanGroup {
     const group = new PlanGroup()
     group.maxWork = turnWork
@@ -141,12 +141,12 @@ export class Pipeline {
     if (this.retries.hasRefusals) this.retries.limit(group)
     group.argumentBytes = this.#postponedBytes
     this.#postponedBytes = 0
-    this.backlog.fill(group)
+    this.pending.fill(group)
     return group
   }
 
   /**
-   * Returns local reads to the backlog if they must wait for earlier groups, and reports whether it did. A write that
+   * Makes local reads pending again if they must wait for earlier groups, and reports whether it did. A write that
    * arrives meanwhile takes them into the stream: waiting for them would cost it another round trip.
    */
   postpone(group: PlanGroup): boolean {
@@ -155,21 +155,21 @@ export class Pipeline {
     // In the group of a write, reads that exceed the limit on results could not be repeated.
     if (this.#estimate(group) >= MAX_RESULT_BYTES) return false
     this.#postponedBytes = argumentBytes
-    this.backlog.prepend(plans, group.principal)
+    this.pending.prepend(plans, group.principal)
     return true
   }
 
-  /** Submits the group from {@link nextGroup}, or returns its plans to the backlog if it must wait. */
+  /** Submits the group from {@link nextGroup}, or makes its plans pending again if it must wait. */
   submit(group: PlanGroup, requester: Requester): void {
     const mayOverlap = this.#port.replica.isWideArea && group.mayOverlap && this.#repeats !== 'large'
     this.#repeats = null
     if (!mayOverlap || this.#isHeld(group) || !this.#chooseRoute(group)) {
       this.#isDraining = true
-      if (this.#flights.length > 0) return this.backlog.prepend(group.plans, group.principal)
+      if (this.#flights.length > 0) return this.pending.prepend(group.plans, group.principal)
       this.#closeStream()
     } else if (this.#stream !== null && this.#hasQuorumReads) {
       // The open quorum reads could take effect after this group, so they move into the stream before it.
-      this.backlog.prepend(group.plans, group.principal)
+      this.pending.prepend(group.plans, group.principal)
       return this.#recallAll(true)
     }
     const flight = new Flight(group)
@@ -276,7 +276,7 @@ export class Pipeline {
     }
     if (followUp !== null) this.#followUp(flight, followUp)
     else {
-      this.backlog.credit.completed(group.bytes)
+      this.pending.credit.completed(group.bytes)
       const isLate = isQuorumRead && response?.outcome === 'done' && response.precedesLaterReads !== true
       if (isLate && this.#hasQuorumReads) {
         this.#recallAll()
@@ -286,15 +286,15 @@ export class Pipeline {
     if (this.#flights.length > 0) return
     this.#isDraining = false
     this.#closeStream()
-    if (this.backlog.isEmpty) this.backlog.credit.bytes = 0
+    if (this.pending.isEmpty) this.pending.credit.bytes = 0
   }
 
   /** The later flights only read, or wait in their stream for a number that will not run. So none has an effect. */
   #followUp({ group, resultBytes, isQuorumRead }: Flight, { plans, reason }: FollowUp): void {
-    for (const plan of group.plans.slice(0, -plans.length)) this.backlog.credit.completed(bytesOf(plan))
+    for (const plan of group.plans.slice(0, -plans.length)) this.pending.credit.completed(bytesOf(plan))
     this.#recallAll()
-    this.backlog.prepend(plans, group.principal, true)
-    if (reason === 'scope') this.backlog.setBack()
+    this.pending.prepend(plans, group.principal, true)
+    if (reason === 'scope') this.pending.setBack()
     if (reason === 'reads') this.#repeats = isQuorumRead && resultBytes < MAX_RESULT_BYTES / 2 ? 'late' : 'large'
   }
 
@@ -303,8 +303,8 @@ export class Pipeline {
     for (let flight = this.#flights.pop(); flight !== undefined; flight = this.#flights.pop()) {
       flight.isRecalled = true
       this.#count(flight, -1)
-      if (keepsGroups) this.backlog.separate()
-      this.backlog.prepend(flight.group.plans, flight.group.principal, !flight.isQuorumRead)
+      if (keepsGroups) this.pending.separate()
+      this.pending.prepend(flight.group.plans, flight.group.principal, !flight.isQuorumRead)
     }
   }
 

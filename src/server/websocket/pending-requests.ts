@@ -4,7 +4,7 @@ import { readU32 } from '../../core/base/bytes.ts'
 const OVERHEAD_BYTES = 128
 
 /** The messages of a WebSocket that wait for a turn. Each is a frame of requests, which are taken one at a time. */
-export class Backlog {
+export class PendingRequests {
   /** The size of the requests, and the memory of their messages. */
   bytes = 0
   heldBytes = 0

@@ -23,9 +23,9 @@ export function bytesOf(plan: Plan): number {
 }
 
 /** The plans of a connection that are in no group. They come before the commands that are not parsed yet. */
-export class Backlog {
+export class PendingPlans {
   readonly credit = new ResendCredit(RESENDS)
-  /** The size of the store commands. Only the backlog changes it. */
+  /** The size of the store commands. Only this class changes it. */
   bytes = 0
   #extraBytes = 0
   /** The oldest plan is the last. */
