@@ -2,9 +2,9 @@ import { IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
+import { GIVE_UP_MS } from '../../consensus/node/flow/flow.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
 import { OVERDUE } from '../../consensus/node/flow/scheduler.ts'
-import { GIVE_UP_MS } from '../../consensus/node/flow/share.ts'
 import { type CallError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
 import { BadRequest, MAX_HEADER_BYTES } from './request.ts'
@@ -96,7 +96,7 @@ export class HttpConnection {
       pinnedBytes: () => (this.#awaitsClient ? this.account.bytes : 0),
       disconnect: () => this.#cutOff(),
     })
-    this.account.share.setDeadline(true)
+    this.account.flow.setDeadline(true)
     omitAbortTraces(socket)
     socket.once('close', () => {
       this.closeAfterResponse()
@@ -132,7 +132,7 @@ export class HttpConnection {
   }
 
   get #awaitsTurn(): boolean {
-    return this.account.share.isWaiting
+    return this.account.flow.isWaiting
   }
 
   /** Whether the running request waits for its body or for its response to be read, or is an endless stream. */
@@ -210,7 +210,7 @@ export class HttpConnection {
     reply.response.once('close', () => {
       reply.end()
       reply.holdOnly(0)
-      this.account.share.cancel()
+      this.account.flow.cancel()
       this.#next()
     })
     // A connection that waited unauthenticated would be evicted, so it takes its turn after the login. That may follow
@@ -224,13 +224,13 @@ export class HttpConnection {
     // A turn serves one request. The next one is enough to show that the connection is not light.
     const requests = Math.min(1 + this.#waiting.length, 2)
     if (requests === 1 && MONITORING.test(reply.request.url ?? '')) return this.#serve(reply)
-    const [{ share }, work] = [this.account, requests * REQUEST_WORK]
+    const [{ flow }, work] = [this.account, requests * REQUEST_WORK]
     const onTurn = () => {
-      if (share.isLate(work)) reply.refuse(ErrorCode.busy, OVERDUE)
+      if (flow.isLate(work)) reply.refuse(ErrorCode.busy, OVERDUE)
       else if (reply.open) this.#serve(reply)
     }
-    share.received(work)
-    if (share.ask(work, onTurn, requests) > 0) return this.#serve(reply)
+    flow.received(work)
+    if (flow.ask(work, onTurn, requests) > 0) return this.#serve(reply)
     this.#hasWaited = true
   }
 

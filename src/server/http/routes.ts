@@ -123,7 +123,7 @@ export class Routes {
     if (reply.connection.isUnauthenticated && (!isOpen || this.#port.accounts.isOpen)) {
       this.#port.admitted(reply)
       // A crowd of expensive requests says nothing about a client that comes for another route.
-      reply.connection.account.share.setKind(`${method} ${target.name}`)
+      reply.connection.account.flow.setKind(`${method} ${target.name}`)
       // The request is handled again in its turn.
       if (reply.open) reply.connection.inTurn(reply)
       return

@@ -271,7 +271,7 @@ export class ClientWebSockets {
     if (bytes.length > this.#replica.budget.smallBytes) connection.account.uploaded()
     if (connection.stage === 'admitted') {
       const requests = countMessages(bytes)
-      connection.account.share.received(bytes.length, requests)
+      connection.account.flow.received(bytes.length, requests)
       // The usual message is a single request that may run at once, and is never pending.
       if (requests !== 1 || connection.pending.bytes > 0 || this.#ask(connection, bytes.length) === 0) {
         connection.pending.add(bytes)
@@ -292,8 +292,8 @@ export class ClientWebSockets {
     const { budget } = this.#replica
     for (let [leftWork, leftRefusals] = [work, refusals]; pending.bytes > 0; ) {
       // A refusal is cheap only for a small message.
-      account.share.setDeadline(pending.firstBytes <= budget.smallBytes)
-      const isLate = account.share.isLate(pending.bytes)
+      account.flow.setDeadline(pending.firstBytes <= budget.smallBytes)
+      const isLate = account.flow.isLate(pending.bytes)
       if (leftWork <= 0 && !(isLate && leftRefusals-- > 0)) {
         leftWork = this.#ask(connection, pending.bytes)
         if (leftWork === 0) break
@@ -301,7 +301,7 @@ export class ClientWebSockets {
       const request = pending.take()
       const group = this.#handle(connection, request, isLate)
       const commands = group === null || isLate || isWatch(group) ? 0 : readU32(group, GROUP_COUNT_AT)
-      leftWork -= request.length + Math.max(commands * (COMMAND_WORK + account.share.extraWork), COMMAND_WORK)
+      leftWork -= request.length + Math.max(commands * (COMMAND_WORK + account.flow.extraWork), COMMAND_WORK)
     }
     pending.retain()
     const wasFull = connection.isFull
@@ -317,8 +317,8 @@ export class ClientWebSockets {
   #ask(connection: ClientConnection, bytes: number): number {
     const { account, requestedBytes } = connection
     // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
-    if (requestedBytes + bytes <= NEWCOMER_BYTES && account.share.isNewcomer) return Number.POSITIVE_INFINITY
-    return account.share.ask(bytes, (work) => this.#runTurns(connection, work, REFUSALS_AT_ONCE))
+    if (requestedBytes + bytes <= NEWCOMER_BYTES && account.flow.isNewcomer) return Number.POSITIVE_INFINITY
+    return account.flow.ask(bytes, (work) => this.#runTurns(connection, work, REFUSALS_AT_ONCE))
   }
 
   /** Returns the group of the request that the bytes contain, if any. */

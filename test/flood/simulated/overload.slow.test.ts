@@ -149,8 +149,8 @@ test('a request that has waited too long for its turn is refused, and the librar
     await client.increment(key)
     const budget = site.runner.shared.memoryBudget
     for (let i = 0; i < 150; i++) {
-      const { share } = budget.open()
-      if (share.ask(MIB, () => site.process.works(20)) > 0) site.process.works(20)
+      const { flow } = budget.open()
+      if (flow.ask(MIB, () => site.process.works(20)) > 0) site.process.works(20)
     }
     const plan = { ...LARGE, port: 'websocket', request: 'put', size: 30_000, connections: 1 } as const
     const crowd = new SimulatedCrowd(site, plan)

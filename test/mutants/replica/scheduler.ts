@@ -18,17 +18,17 @@ function ordinary(name: string, from: string, to: string, file: string): Mutant 
 
 /** Defects after which a crowd starves other connections, or loaders slow down an application. */
 export const SCHEDULER: readonly Mutant[] = [
-  mutant('metered work is free', 'Math.ceil(this.#meteredNs / UNIT_NS) + resultBytes', 'resultBytes', 'share.ts'),
+  mutant('metered work is free', 'Math.ceil(this.#meteredNs / UNIT_NS) + resultBytes', 'resultBytes', 'flow.ts'),
   mutant('debt has no cap', 'overdue = this.#isOverdueNext ?', 'overdue = false ?', 'fair-queue.ts'),
-  mutant('light connections wait too', 'this.#flightWork + contender.inputWork > LIGHT_WORK', 'true', 'share.ts'),
-  mutant('the turns of watches leave debt', 'if (isHeavy || extraWork', 'if (heavyWork > 0 || extraWork', 'share.ts'),
+  mutant('light connections wait too', 'this.#flightWork + contender.inputWork > LIGHT_WORK', 'true', 'flow.ts'),
+  mutant('the turns of watches leave debt', 'if (isHeavy || extraWork', 'if (heavyWork > 0 || extraWork', 'flow.ts'),
   mutant('without room, no turn is forced', 'overdue = isForced ?', 'overdue = false ?'),
   mutant('a late request is refused only in its turn', '    this.#refuseLate(nowMs)\n', ''),
   mutant(
     'a connection stays heavy',
     'Math.max(usual, Math.floor(contender.extraWork / DECAY))',
     'contender.extraWork',
-    'share.ts',
+    'flow.ts',
   ),
   mutant('stalled work holds up all turns', 'return isStalled || ', 'return '),
   mutant(
@@ -47,11 +47,11 @@ export const SCHEDULER: readonly Mutant[] = [
   ordinary('age has no cap', 'MAX_AGE_MS = 1000', 'MAX_AGE_MS = 1e9', 'fair-queue.ts'),
   ordinary('the window follows the queues', 'idleMs / IDLE_FRACTION', 'flightMs', 'sync-time.ts'),
   mutant('a slow reply is followed by no rest', 'tookMs < LONG_MS', 'true', 'rests.ts'),
-  mutant('slices do not give way to new connections', 'return this.#owedMs > 0', 'return false', 'accept-share.ts'),
+  mutant('slices do not give way to new connections', 'return this.#owedMs > 0', 'return false', 'accept-priority.ts'),
   mutant(
     'the time after a response is not owed to new connections',
     '    this.#acceptDebt.incur()\n    if (this.waiting',
     '    if (this.waiting',
   ),
-  mutant('the memory of waiting connections holds up replies', ' || account.share.isWaiting', '', 'memory-budget.ts'),
+  mutant('the memory of waiting connections holds up replies', ' || account.flow.isWaiting', '', 'memory-budget.ts'),
 ]

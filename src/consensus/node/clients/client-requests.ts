@@ -121,7 +121,7 @@ export class ClientRequests {
     const isWatching = isWatch(group)
     // A watch costs nothing while it waits, so it is charged only for its results.
     const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
-    const charge = requester.account?.share.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
+    const charge = requester.account?.flow.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
     const counted = this.responses.counted(respond, charge)
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     // A put-back must not wait for a replica that may never catch up.

@@ -13,7 +13,7 @@ const MAX_LEAD_WORK = 1000 * WORK_PER_MS
 /** Why a connection gets a turn. All but `debt` belong to the half by age. */
 export type Reason = 'debt' | 'age' | 'growth' | 'overdue'
 
-/** What the scheduler knows of a connection. Ports use its `Share` instead. */
+/** What the scheduler knows of a connection. Ports use its `Flow` instead. */
 export class Contender {
   /** Called with the work of the turn that the connection waits for; null if it does not wait. */
   onTurn: ((work: number) => void) | null = null

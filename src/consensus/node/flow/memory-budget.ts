@@ -3,9 +3,9 @@
 import type { LoopClock } from '../../base/clock.ts'
 import { COMMAND_LIMITS, type CommandLimits } from '../../execution/allowance.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
+import { Flow } from './flow.ts'
 import { less } from './miscounts.ts'
 import { Scheduler } from './scheduler.ts'
-import { Share } from './share.ts'
 import { Uploads } from './uploads.ts'
 
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
@@ -72,14 +72,14 @@ export class Account {
   readonly replies: Set<Reservation> = new Set()
   /** For the budget: the least that the client has pinned since the current watch for a stall began. */
   stuckBytes = 0
-  /** Its share in the time of the replica. */
-  readonly share: Share
+  /** Its flow in the scheduler. */
+  readonly flow: Flow
   readonly #budget: MemoryBudget
 
   constructor(budget: MemoryBudget, client: BudgetClient | null) {
     this.#budget = budget
     this.client = client
-    this.share = new Share(budget.scheduler)
+    this.flow = new Flow(budget.scheduler)
   }
 
   /** Whether a call of {@link reserve} waits. */
@@ -308,7 +308,7 @@ export class MemoryBudget {
     if (account.client !== null) this.#addIdle(-CONNECTION_BYTES - account.client.extraBytes)
     this.cancel(account)
     this.uploads.end(account)
-    account.share.cancel()
+    account.flow.cancel()
     this.release(account, account.bytes)
     // Whatever still refers to the account must not retain the buffers that are no longer counted.
     account.client = null
@@ -360,7 +360,7 @@ export class MemoryBudget {
     let otherBytes = this.#usedBytes - this.#idleBytes
     for (const account of this.#accounts) {
       // A turn may depend on a grant too, because heavy work in flight keeps the others waiting.
-      const isWaiting = account.isWaiting || account.replies.size > 0 || account.share.isWaiting
+      const isWaiting = account.isWaiting || account.replies.size > 0 || account.flow.isWaiting
       if (isWaiting && account !== this.#own) otherBytes -= account.bytes - pinnedBytesOf(account)
     }
     return otherBytes <= 2 * this.#partBytes

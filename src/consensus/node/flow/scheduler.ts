@@ -1,5 +1,5 @@
 import type { LoopClock } from '../../base/clock.ts'
-import { AcceptDebt } from './accept-share.ts'
+import { AcceptDebt } from './accept-priority.ts'
 import { Scarcity } from './backpressure.ts'
 import { type Contender, FairQueue, MAX_WAIT_MS, type Reason } from './fair-queue.ts'
 import { RestingTasks } from './rests.ts'
@@ -34,9 +34,9 @@ export class Scheduler {
   readonly scarcity: Scarcity
   /** These tasks run at the start of a slice, because each stands for a whole queue of clients. */
   readonly first: RestingTasks
-  /** The `Share.extraWork` of the first commands of recent connections, by their kind. */
+  /** The `Flow.extraWork` of the first commands of recent connections, by their kind. */
   readonly newcomerWork: Map<string, number> = new Map()
-  /** The part of {@link heavyWork} that consists of reads, which wait for no disk. The shares maintain it. */
+  /** The part of {@link heavyWork} that consists of reads, which wait for no disk. The flows maintain it. */
   readWork = 0
   readonly #clock: LoopClock
   readonly #queue = new FairQueue()
@@ -83,7 +83,7 @@ export class Scheduler {
     this.#isIterating = false
   }
 
-  /** Implements `Share.ask` for a heavy connection. */
+  /** Implements `Flow.ask` for a heavy connection. */
   ask(contender: Contender, bytes: number, onTurn: (work: number) => void): number {
     if (contender.onTurn === null) {
       this.#queue.enter(contender)

@@ -11,7 +11,7 @@ import type { OwnedRead } from '../clients/reads/read-groups.ts'
 import type { Reads } from '../clients/reads/reads.ts'
 import type { StaleReads } from '../clients/reads/stale-reads.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
-import { AcceptShare } from '../flow/accept-share.ts'
+import { AcceptPriority } from '../flow/accept-priority.ts'
 import { Backpressure } from '../flow/backpressure.ts'
 import type { EpochEnd } from './epoch-end.ts'
 import type { LongCommands } from './long-commands.ts'
@@ -69,7 +69,7 @@ export class Turns {
   readonly #budget: Budget
   /** A separate budget for reads that bypass the log, so that reads and execution cannot starve each other. */
   readonly #readBudget: Budget
-  readonly #accepts: AcceptShare
+  readonly #accepts: AcceptPriority
   readonly #backpressure = new Backpressure()
   #armed = false
   #turning = false
@@ -91,7 +91,7 @@ export class Turns {
     this.#clock = clock
     this.#longCommands = member.longCommands
     this.#parts = parts
-    this.#accepts = new AcceptShare(clock)
+    this.#accepts = new AcceptPriority(clock)
     this.pace = new Pace({
       clock,
       core,

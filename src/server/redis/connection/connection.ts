@@ -4,8 +4,8 @@ import { TLSSocket } from 'node:tls'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
+import { GIVE_UP_MS } from '../../../consensus/node/flow/flow.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
-import { GIVE_UP_MS } from '../../../consensus/node/flow/share.ts'
 import { MIN_TURN_WORK } from '../../../consensus/node/flow/work.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
@@ -177,7 +177,7 @@ export class RedisConnection implements Wire {
       port.statistics.inputBytes += chunk.length
       if (this.session.isClosing) return
       this.session.lastMs = this.#runtime.now()
-      this.#account.share.received(chunk.length)
+      this.#account.flow.received(chunk.length)
       this.#parser.push(chunk)
       this.#advance()
     })
@@ -264,7 +264,7 @@ export class RedisConnection implements Wire {
     return this.#account.reserve(this.#heldBytes + bytes - this.#account.bytes, () => this.#advance(), bodyBytes)
   }
 
-  /** Adjusts the share of the budget to what is held. It may disconnect any client, including this one. */
+  /** Adjusts the account in the budget to what is held. It may disconnect any client, including this one. */
   #count(): void {
     const surplusBytes = this.#account.bytes - this.#heldBytes
     if (surplusBytes < 0) this.#account.take(-surplusBytes)
@@ -416,18 +416,18 @@ export class RedisConnection implements Wire {
   /** Returns the work that the next group may have, or 0 if the connection must wait for its turn. */
   #takeTurn(): number {
     const { pending, retries } = this.#pipeline
-    const { share } = this.#account
+    const { flow } = this.#account
     const granted = this.#turnWork
     this.#turnWork = 0
     if (granted > 0) return granted
     // A large command was admitted when it began, and others wait behind a blocking command that has begun.
     if (this.#parser.isLarge || this.session.endWait !== null) return MIN_TURN_WORK
-    const work = share.ask(this.#parser.waiting + pending.bytes, this.#onTurn)
+    const work = flow.ask(this.#parser.waiting + pending.bytes, this.#onTurn)
     if (work === 0 && this.#parser.waiting <= LOGIN_BYTES && !this.session.isAdmitted) {
-      share.cancel()
+      flow.cancel()
       return MIN_TURN_WORK
     }
-    retries.isPipeline ||= share.isHeavy
+    retries.isPipeline ||= flow.isHeavy
     retries.hasWaited ||= work === 0
     return work
   }
@@ -477,7 +477,7 @@ export class RedisConnection implements Wire {
 
   /** Whether the connection waits only for more input. */
   get #isIdle(): boolean {
-    if (this.#isYielding || this.#lacksMemory || this.#account.share.isWaiting) return false
+    if (this.#isYielding || this.#lacksMemory || this.#account.flow.isWaiting) return false
     return !this.#pipeline.isBusy && !this.#isUnread && this.#unwritten === null
   }
 

@@ -135,7 +135,7 @@ export class Pipeline {
   nextGroup(turnWork: number): PlanGroup {
     const group = new PlanGroup()
     group.maxWork = turnWork
-    group.extraWork = this.#account.share.extraWork
+    group.extraWork = this.#account.flow.extraWork
     group.isRepeat = group.needsLog = this.#repeats !== null
     group.isFirst = this.#flights.length === 0
     if (this.retries.hasRefusals) this.retries.limit(group)
@@ -312,7 +312,7 @@ export class Pipeline {
   abort(): void {
     this.#signal.aborted = true
     this.retries.cancel()
-    this.#account.share.cancel()
+    this.#account.flow.cancel()
     this.#closeStream()
     for (const flight of this.#flights.splice(0)) {
       this.#count(flight, -1)

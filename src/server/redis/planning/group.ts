@@ -78,7 +78,7 @@ export class PlanGroup {
   /** The predicted work of the plans, as the scheduler counts it, and the work at which the group is closed. */
   work = 0
   maxWork = Number.POSITIVE_INFINITY
-  /** See `Share.extraWork`. */
+  /** See `Flow.extraWork`. */
   extraWork = 0
   /** Whether plans that read and plans that write must not share the group, and whether they do. */
   separatesReads = false

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Contender, FairQueue } from '../../../../src/consensus/node/flow/fair-queue.ts'
+import { Flow } from '../../../../src/consensus/node/flow/flow.ts'
 import { MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
 import { Scheduler } from '../../../../src/consensus/node/flow/scheduler.ts'
-import { Share } from '../../../../src/consensus/node/flow/share.ts'
 import { MIN_TURN_WORK, SLICE_WORK } from '../../../../src/consensus/node/flow/work.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { withholdTurns } from '../../../support/turns.ts'
@@ -46,10 +46,10 @@ test('time is scarce only while the replica lags and is saturated', async () => 
 
 test('pipelines get a slice each second while time is scarce, and go on when the replica has caught up', async () => {
   const { time, budget, pass } = setUp()
-  const { share } = budget.open()
+  const { flow } = budget.open()
   const slicesMs: number[] = []
   const slice = () => {
-    if (slicesMs.push(time.now) < 5 && share.ask(LONG_BYTES, slice) > 0) slice()
+    if (slicesMs.push(time.now) < 5 && flow.ask(LONG_BYTES, slice) > 0) slice()
   }
   await pass(200)
   slice()
@@ -76,14 +76,14 @@ test('large replies take turns while time is scarce, although memory is not', as
 
 /** Starts a connection that always has more commands of this size and metered work. Each response takes 1 ms. */
 function startHeavy({ time, budget }: ReturnType<typeof setUp>, bytes: number, meteredNs: number) {
-  const { share } = budget.open()
+  const { flow } = budget.open()
   const turnsMs: number[] = []
-  const ask = () => share.ask(LONG_BYTES, run) > 0 && run()
+  const ask = () => flow.ask(LONG_BYTES, run) > 0 && run()
   const run = () => {
     turnsMs.push(time.now)
-    const charge = share.submitted(bytes, 1)
+    const charge = flow.submitted(bytes, 1)
     time.after(1, () => {
-      share.metered(meteredNs, 1)
+      flow.metered(meteredNs, 1)
       charge(10)
       ask()
     })
@@ -111,16 +111,16 @@ test('a connection with a large debt still gets a turn each second', async () =>
 
 /** Makes a connection with one cheap command behind it ask for a turn. Returns when it got turns, and their work. */
 function askOnce({ time, budget }: ReturnType<typeof setUp>, bytes: number, isNewcomer = false) {
-  const { share } = budget.open()
-  if (!isNewcomer) share.submitted(10, 1)(10)
+  const { flow } = budget.open()
+  if (!isNewcomer) flow.submitted(10, 1)(10)
   const turns: { ms: number; work: number }[] = []
   const onTurn = (work: number) => {
     turns.push({ ms: time.now, work })
-    const charge = share.submitted(work, 0)
+    const charge = flow.submitted(work, 0)
     time.after(1, () => charge(10))
   }
-  share.received(bytes)
-  const work = share.ask(bytes, onTurn)
+  flow.received(bytes)
+  const work = flow.ask(bytes, onTurn)
   if (work > 0) onTurn(work)
   return turns
 }
@@ -192,7 +192,7 @@ test('a small request without debt passes a full window, but a crowd of them ove
 
 test('a light connection never waits, and a newcomer that is taken for heavy waits for no crowd', async () => {
   const context = setUp()
-  const { share: light } = context.budget.open()
+  const { flow: light } = context.budget.open()
   light.submitted(100, 1)(10)
   for (let count = 0; count < 500; count++) startHeavy(context, 10, 20e6)
   await context.time.run(700)
@@ -201,18 +201,18 @@ test('a light connection never waits, and a newcomer that is taken for heavy wai
   const onTurn = () => {
     turnMs = context.time.now
   }
-  assert.is(context.budget.open().share.ask(100, onTurn), 0)
+  assert.is(context.budget.open().flow.ask(100, onTurn), 0)
   await context.time.run(710)
   assert.ok(turnMs >= 700)
 })
 
 test('watches that have kept no connection waiting leave no debt', async () => {
   const context = setUp()
-  const { share } = context.budget.open()
-  share.received(0, 20)
+  const { flow } = context.budget.open()
+  flow.received(0, 20)
   for (let count = 0; count < 10_000; count++) {
-    assert.ok(share.ask(100, () => assert.unreachable()) > 0)
-    share.submitted(0, 0)(10)
+    assert.ok(flow.ask(100, () => assert.unreachable()) > 0)
+    flow.submitted(0, 0)(10)
     await context.time.run(context.time.now + 1)
   }
   for (let count = 0; count < 10; count++) startHeavy(context, 1e6, 0)
@@ -223,7 +223,7 @@ test('watches that have kept no connection waiting leave no debt', async () => {
   const onTurn = () => {
     waitedMs = context.time.now - askedMs
   }
-  if (share.ask(100, onTurn) > 0) onTurn()
+  if (flow.ask(100, onTurn) > 0) onTurn()
   await context.time.run(askedMs + 2000)
   assert.ok(waitedMs < 10, `${waitedMs} ms`)
 })
@@ -233,14 +233,14 @@ test('without room, each connection runs a command each second, whatever its deb
   withholdTurns(budget)
   const counts = [0, 0, 0]
   for (const at of counts.keys()) {
-    const { share } = budget.open()
-    share.ask(LONG_BYTES, () => {})
-    share.submitted(at * 1e9, 1)(10)
+    const { flow } = budget.open()
+    flow.ask(LONG_BYTES, () => {})
+    flow.submitted(at * 1e9, 1)(10)
     const run = () => {
       counts[at] = (counts[at] as number) + 1
-      share.ask(LONG_BYTES, run)
+      flow.ask(LONG_BYTES, run)
     }
-    share.ask(LONG_BYTES, run)
+    flow.ask(LONG_BYTES, run)
   }
   await time.run(5500)
   assert.equal(counts, [5, 5, 5])
@@ -251,9 +251,9 @@ test('requests with a deadline are refused at it, however many wait and however 
   withholdTurns(budget)
   budget.scheduler.newcomerWork.set('', 9e6)
   for (let count = 0; count < 1000; count++) {
-    const { share } = budget.open()
-    share.setDeadline(count >= 10)
-    share.ask(100, () => {})
+    const { flow } = budget.open()
+    flow.setDeadline(count >= 10)
+    flow.ask(100, () => {})
   }
   await time.run(2100)
   assert.is(budget.scheduler.waiting, 8)
@@ -264,7 +264,7 @@ test('the memory of connections that wait for a turn does not hold up the large 
   withholdTurns(budget)
   const waiter = budget.open()
   waiter.take(budget.limitBytes)
-  waiter.share.ask(LONG_BYTES, () => {})
+  waiter.flow.ask(LONG_BYTES, () => {})
   const room = budget.reserveReply(() => {})
   await time.run(100)
   assert.not(room.isWaiting)
@@ -272,13 +272,13 @@ test('the memory of connections that wait for a turn does not hold up the large 
 
 test('a connection becomes light again after two cheap requests, also if its port serves them by itself', () => {
   for (const isSubmitted of [true, false]) {
-    const { share } = setUp().budget.open()
-    share.metered(5e6, 1)
-    share.submitted(30, 1)(10)
+    const { flow } = setUp().budget.open()
+    flow.metered(5e6, 1)
+    flow.submitted(30, 1)(10)
     const areHeavy = [0, 1, 2].map(() => {
-      assert.ok(share.ask(30, () => assert.unreachable()) > 0)
-      if (isSubmitted) share.submitted(30, 1)(10)
-      return share.isHeavy
+      assert.ok(flow.ask(30, () => assert.unreachable()) > 0)
+      if (isSubmitted) flow.submitted(30, 1)(10)
+      return flow.isHeavy
     })
     assert.equal(areHeavy, [true, true, false])
   }
@@ -286,7 +286,7 @@ test('a connection becomes light again after two cheap requests, also if its por
 
 test('work in flight that leaves the replica idle does not keep the other connections waiting', async () => {
   const context = setUp()
-  const { share: stuck } = context.budget.open()
+  const { flow: stuck } = context.budget.open()
   stuck.ask(LONG_BYTES, () => {})
   stuck.submitted(LONG_BYTES, 1)
   const turnsMs = startHeavy(context, 10, 0)
@@ -301,10 +301,10 @@ test('modest requests do not hide that the work in flight is stalled', async () 
   context.scheduler.submitted(new Contender(), 1.2 * SLICE_WORK, 1.2 * SLICE_WORK)
   const turnsMs = startHeavy(context, 10, 0)
   for (let count = 0; count < 40; count++) {
-    const { share } = context.budget.open()
-    share.submitted(10, 1)(10)
+    const { flow } = context.budget.open()
+    flow.submitted(10, 1)(10)
     await context.pass(10, { isLagging: false, idleShare: 0.5 })
-    assert.ok(share.ask(30_000, () => {}) > 0)
+    assert.ok(flow.ask(30_000, () => {}) > 0)
   }
   assert.ok(turnsMs.length >= 15, `${turnsMs}`)
 })
@@ -325,9 +325,9 @@ for (const [name, taskMs, connections, expected] of [
       after: () => assert.unreachable(),
     })
     const iterations: number[] = []
-    new Share(scheduler).ask(LONG_BYTES, () => assert.unreachable())
+    new Flow(scheduler).ask(LONG_BYTES, () => assert.unreachable())
     for (const _ of expected) {
-      new Share(scheduler).ask(32 << 10, () => {
+      new Flow(scheduler).ask(32 << 10, () => {
         iterations.push(iteration)
         nowMs += taskMs
       })
@@ -362,12 +362,12 @@ test('after a large reply, waiting connections are accepted for twice the time t
   const due: (() => void)[] = []
   const soon = (action: () => void) => void due.push(action)
   const scheduler = new Scheduler({ now: () => nowMs, accepted: () => nowMs, soon, after: () => assert.unreachable() })
-  const reader = new Share(scheduler)
+  const reader = new Flow(scheduler)
   reader.ask(LONG_BYTES, () => {})
   const charge = reader.submitted(LONG_BYTES, 1)
   // The response comes in a later iteration than the turn.
   for (const action of due.splice(0)) action()
-  new Share(scheduler).ask(LONG_BYTES, () => {
+  new Flow(scheduler).ask(LONG_BYTES, () => {
     turnMs = nowMs
   })
   charge(7e6)
@@ -380,12 +380,12 @@ test('after a large reply, waiting connections are accepted for twice the time t
 test('the room in the queue of writes limits the size of a turn, and not its metered work', () => {
   const { scheduler } = setUp()
   scheduler.room = () => ({ work: 2 * MIN_TURN_WORK, roundTripMs: 0, syncMs: 0 })
-  const [loader, worker] = [new Share(scheduler), new Share(scheduler)]
+  const [loader, worker] = [new Flow(scheduler), new Flow(scheduler)]
   loader.submitted(300, 1)(10)
   const charge = worker.submitted(300, 1)
   worker.metered(1e6, 1)
   charge(10)
-  const turns = [loader, worker].map((share) => Math.round(share.ask(300 * 50, () => {}, 50) / MIN_TURN_WORK))
+  const turns = [loader, worker].map((flow) => Math.round(flow.ask(300 * 50, () => {}, 50) / MIN_TURN_WORK))
   assert.ok(turns[0] === 2 && (turns[1] as number) >= 50, `turns of ${turns} ms`)
 })
 

@@ -201,7 +201,7 @@ export class AppliedReads {
     const allowance = this.#maxAllowances.of(requester)
     const trial = isTrial ? trialOf(allowance, this.#budget.smallBytes) : null
     results.beginGroup((trial ?? allowance).reply, requester.profiles)
-    const share = requester.account?.share
+    const flow = requester.account?.flow
     this.work = 0
     while (reader.next() && !results.hasFailedTrial) {
       this.#prefetcher.step()
@@ -210,7 +210,7 @@ export class AppliedReads {
       if (isDone && reader.index < count && this.work < MAX_GROUP_WORK) {
         const work = results.read(this.#machine, bytes, commandStart, commandEnd, allowance, 0, trial)
         this.work += work
-        share?.metered(work, 1)
+        flow?.metered(work, 1)
         if (work > LARGE_READ_WORK) this.#isBusy = true
       } else results.add(Status.crowded, NOTHING)
     }

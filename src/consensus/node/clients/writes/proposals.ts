@@ -208,7 +208,7 @@ export class Proposals implements TurnPart {
       const growth = growths[i] ?? 0
       const halt = halts.size === 0 ? undefined : halts.get(i)
       this.#allowances.release(entry, growth)
-      entry.requester.account?.share.metered(works[i] ?? 0, counts[i] ?? 0)
+      entry.requester.account?.flow.metered(works[i] ?? 0, counts[i] ?? 0)
       if (entry.requester.profiles !== undefined) entry.addProfiles(profiles[i] ?? [])
       if (entry.remainder === null && halt === undefined) {
         this.#resends.completed(entry, size)

@@ -12,7 +12,7 @@ const MAX_DEBT_MS = 1000
  * which a port accepts only one connection, and a health check would wait for many seconds behind a crowd. So while
  * each iteration accepts a connection, turns wait, for at most as long as the last ones took with all that followed.
  */
-export class AcceptShare {
+export class AcceptPriority {
   /** Whether no turn may run in this iteration. */
   isWaiting = false
   readonly #clock: Pick<LoopClock, 'now' | 'accepted'>

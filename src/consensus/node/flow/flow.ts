@@ -17,10 +17,10 @@ const DECAY = 16
 export const GIVE_UP_MS = 500
 
 /**
- * The share of one connection in the time of its replica. Its port asks it for turns, and the replica charges it. It
+ * One connection as the scheduler serves it (fair queueing). Its port asks it for turns, and the replica charges it. It
  * predicts the work of the input from the last commands.
  */
-export class Share {
+export class Flow {
   readonly #scheduler: Scheduler
   readonly #contender = new Contender()
   #kind = ''

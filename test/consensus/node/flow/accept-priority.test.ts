@@ -1,18 +1,18 @@
 import * as assert from 'uvu/assert'
-import { AcceptShare } from '../../../../src/consensus/node/flow/accept-share.ts'
+import { AcceptPriority } from '../../../../src/consensus/node/flow/accept-priority.ts'
 import { suite } from '../../../support/suite.ts'
 
-const test = suite('the share of a busy replica for accepting connections')
+const test = suite('the priority of accepting connections at a busy replica')
 
 /** The iterations of 1 ms by which a turn waits after one of this length, if each accepts a waiting connection. */
 function iterations(turnMs: number, waiting: number): number {
   let [nowMs, accepted] = [turnMs, 0]
-  const share = new AcceptShare({ now: () => nowMs, accepted: () => accepted })
-  share.turned(0)
+  const priority = new AcceptPriority({ now: () => nowMs, accepted: () => accepted })
+  priority.turned(0)
   for (let count = 0; ; count++, nowMs++) {
     if (accepted < waiting) accepted++
-    share.update()
-    if (!share.isWaiting) return count
+    priority.update()
+    if (!priority.isWaiting) return count
   }
 }
 
