@@ -44,8 +44,8 @@ async function paced(sleep: Sites['sleep'], ms: number, calls: (() => Promise<un
 /** Passes each group that reaches a site to `handle`, which may submit it. */
 function intercept(site: Site, handle: (group: Uint8Array, respond: Respond, submit: (to: Respond) => void) => void) {
   const { requests } = site.runner
-  const read = requests.read.bind(requests)
-  requests.read = (group, mode, respond, ...rest) => handle(group, respond, (to) => read(group, mode, to, ...rest))
+  const route = requests.route.bind(requests)
+  requests.route = (group, mode, respond, ...rest) => handle(group, respond, (to) => route(group, mode, to, ...rest))
 }
 
 for (const [bytes, memoryLimitBytes, maxRoundTrips] of [

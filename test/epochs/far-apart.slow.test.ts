@@ -61,7 +61,7 @@ function readFrom(replica: Replica, key: string, token: string): Promise<string>
     const acknowledged = (response: GroupResponse) => {
       resolve(response.outcome === 'done' ? decoder.decode(onlyResult(response.results)) : response.code)
     }
-    ;(replica.runner as EpochRunner).requests.read(group, 'min', acknowledged, token)
+    ;(replica.runner as EpochRunner).requests.route(group, 'min', acknowledged, token)
   })
 }
 

@@ -32,7 +32,7 @@ export function ask(replica: Replica, text: string): Promise<string> {
 export function askGroup({ runner }: Replica, group: Uint8Array): Promise<string> {
   return new Promise((resolve) => {
     if (runner === null) return resolve('down')
-    runner.requests.read(group, 'linearizable', (response) => {
+    runner.requests.route(group, 'linearizable', (response) => {
       if (response.outcome !== 'done') return resolve(`${response.outcome} ${response.code}`)
       const reader = new ResultReader(response.results)
       let last = ''

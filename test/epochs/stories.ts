@@ -150,7 +150,7 @@ async function waitingGroup(): Promise<void> {
   one.fill('checkpoints')
   const group = encodeGroup(['r k', 'r m'].map((text) => new TextEncoder().encode(text)))
   const read = new Promise<string>((resolve) => {
-    one.runner?.requests.read(group, 'linearizable', (response) => {
+    one.runner?.requests.route(group, 'linearizable', (response) => {
       resolve(response.outcome === 'done' ? Buffer.from(response.results).toString('latin1') : response.outcome)
     })
   })

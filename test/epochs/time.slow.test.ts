@@ -48,7 +48,7 @@ function send({ runner }: Replica, command: Uint8Array, how: Consistency = 'log'
   // The simulator identifies a write by the first command of its group.
   const commands = how === 'log' ? [getCommand(`~${++names}`), command] : [command]
   return new Promise((resolve) => {
-    runner?.requests.read(encodeGroup(commands), how, (response) => {
+    runner?.requests.route(encodeGroup(commands), how, (response) => {
       if (response.outcome !== 'done') return resolve(response.code)
       try {
         if (how === 'log') done(lastResult(response.results))
@@ -168,7 +168,10 @@ test('each time a replica loses the time, it refuses XADD * so that clients can 
   const { requests, member } = zero.runner as EpochRunner
   const xadd = async () => {
     const group = encodeGroup([getCommand(`~${++names}`), dataCommand('xadd', ['s'], ['*', 'f', 'v'])])
-    const response = await settled(world, new Promise<GroupResponse>((respond) => requests.read(group, 'log', respond)))
+    const response = await settled(
+      world,
+      new Promise<GroupResponse>((respond) => requests.route(group, 'log', respond)),
+    )
     return response.outcome === 'done' ? 'proposed' : `${response.outcome}: ${response.code}`
   }
   for (let period = 0; period < 2; period++) {
@@ -206,7 +209,7 @@ test('a replica without a quorum responds to min reads at once, although it cann
   const group = encodeGroup([dataCommand('hget', ['h'], ['f'])])
   const { outcome } = await settled(
     world,
-    new Promise<GroupResponse>((respond) => requests.read(group, 'min', respond, token)),
+    new Promise<GroupResponse>((respond) => requests.route(group, 'min', respond, token)),
   )
   assert.is(outcome, 'done')
   assert.ok(world.time.now - sinceMs < MAX_HOLD_MS / 2)

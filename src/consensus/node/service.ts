@@ -100,7 +100,7 @@ export class ReplicaService implements Requests {
   }
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void {
-    this.#runner.requests.read(group, mode, respond, min, requester)
+    this.#runner.requests.route(group, mode, respond, min, requester)
   }
 
   openStream(): Stream | null {

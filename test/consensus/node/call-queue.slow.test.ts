@@ -20,7 +20,7 @@ function callerAt({ runner, process: clock }: Site, isOrdered: boolean): (comman
     get notReady() {
       return runner.notReady
     },
-    read: requests.read.bind(requests),
+    read: requests.route.bind(requests),
     openStream: () => requests.openStream(),
     budget: runner.shared.memoryBudget,
   }

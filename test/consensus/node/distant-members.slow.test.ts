@@ -40,7 +40,7 @@ test('the round trip of a group of reads does not count as waiting for its slowe
     addedSyncMs[0] = 40
     new Load(cluster).increment(2, 'written')
     await wait(1)
-    processes[2]?.run(() => members[2]?.requests.read(group, 'linearizable', () => {}))
+    processes[2]?.run(() => members[2]?.requests.route(group, 'linearizable', () => {}))
     await wait(500)
     assert.is(members[2]?.member.reads.counts.complete, 1)
   }))

@@ -119,8 +119,8 @@ function charge({ runner, servers, machine, process }: Site, speed: number): voi
     works(3 * (COMMAND_MS + BYTE_MS * notice.length))
     return broadcast(notice)
   }
-  const [read, reader] = [requests.read.bind(requests), new GroupReader()]
-  requests.read = (group, mode, respond, ...rest) => {
+  const [route, reader] = [requests.route.bind(requests), new GroupReader()]
+  requests.route = (group, mode, respond, ...rest) => {
     if (!isWatch(group)) reader.reopen(group, 0)
     const commandsMs = COMMAND_MS * (isWatch(group) ? 1 : reader.count + 1)
     works(commandsMs + BYTE_MS * group.length)
@@ -128,7 +128,7 @@ function charge({ runner, servers, machine, process }: Site, speed: number): voi
       works(commandsMs + (response.outcome === 'done' ? BYTE_MS * response.results.length : 0))
       respond(response)
     }
-    read(group, mode, reply, ...rest)
+    route(group, mode, reply, ...rest)
   }
   const charged =
     (apply: typeof machine.apply, resultByteMs: number): typeof machine.apply =>

@@ -56,9 +56,9 @@ export class LocalReads implements Scenario {
   /** Observes the state of a replica at the moment of each local read, which a client cannot know. */
   watch({ runner }: ReplicaRun): void {
     const { requests } = runner
-    const read = requests.read.bind(requests)
-    requests.read = (group, mode, respond, ...rest) => {
-      if (mode !== 'local') return read(group, mode, respond, ...rest)
+    const route = requests.route.bind(requests)
+    requests.route = (group, mode, respond, ...rest) => {
+      if (mode !== 'local') return route(group, mode, respond, ...rest)
       const { notReady } = runner
       if (notReady !== null) this.#world.counters.add('local reads at a replica that is not ready')
       const key = [...this.#passedMs.keys()].find((key) => notReady === null && Buffer.from(group).includes(key))
@@ -73,7 +73,7 @@ export class LocalReads implements Scenario {
           )
         respond(response)
       }
-      read(group, mode, checked, ...rest)
+      route(group, mode, checked, ...rest)
       unconfirmedMs = null
     }
   }

@@ -37,9 +37,9 @@ export function countResponses({ counters, sweeps }: World, { requests }: Replic
   const open = new Map<unknown, number>()
   const change = (key: unknown, by: number) => open.set(key, (open.get(key) ?? 0) + by).get(key) as number
   const reader = new GroupReader()
-  const read = requests.read.bind(requests)
-  requests.read = (group, mode, respond, min, requester) => {
-    if (requester === undefined) return read(group, mode, respond, min)
+  const route = requests.route.bind(requests)
+  requests.route = (group, mode, respond, min, requester) => {
+    if (requester === undefined) return route(group, mode, respond, min)
     reader.reopen(group, 0)
     const name = requester.stream === undefined ? null : streamName(requester.stream, reader.session())
     const key = name ?? requester.signal ?? {}
@@ -54,7 +54,7 @@ export function countResponses({ counters, sweeps }: World, { requests }: Replic
       }
       respond(response)
     }
-    read(group, mode, counted, min, requester)
+    route(group, mode, counted, min, requester)
     isAdmitted = true
   }
 }

@@ -43,13 +43,13 @@ export class TimeWatch {
   watch(replica: SimulatedReplica, { machine, boot, requests }: ReplicaRun): void {
     const { options, time } = this.#world
     if (boot.number > 1 || (options.firstStarts[replica.id] ?? 0) > 0) this.#returnedMs.set(replica, time.now)
-    const read = requests.read.bind(requests)
-    requests.read = (group, mode, respond, ...rest) => {
+    const route = requests.route.bind(requests)
+    requests.route = (group, mode, respond, ...rest) => {
       const watched: Respond = (response) => {
         if (response.outcome === 'refused' && response.code === ErrorCode.clock) this.#lacksTime(replica)
         respond(response)
       }
-      read(group, mode, watched, ...rest)
+      route(group, mode, watched, ...rest)
     }
     const { timestamps } = machine
     if (timestamps === undefined) return

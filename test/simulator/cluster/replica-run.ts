@@ -315,7 +315,7 @@ export class ReplicaRun {
       const responded: Respond = (response) => {
         if (this.#held.delete(lost)) respond(response)
       }
-      this.runner.requests.read(group, consistency, responded, min)
+      this.runner.requests.route(group, consistency, responded, min)
     })
   }
 

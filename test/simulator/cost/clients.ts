@@ -53,7 +53,7 @@ async function library(site: Site): Promise<Execute> {
 function embedded({ runner: { requests, shared }, process }: Site, isOrdered: boolean): Execute {
   const replica = {
     notReady: null,
-    read: requests.read.bind(requests),
+    read: requests.route.bind(requests),
     openStream: () => requests.openStream(),
     budget: shared.memoryBudget,
   }

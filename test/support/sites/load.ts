@@ -48,7 +48,7 @@ export class Load {
     const read: Request = { site, key, sentMs: this.nowMs, endedMs: Number.POSITIVE_INFINITY, result: 'open' }
     this.reads.push(read)
     this.cluster.processes[site]?.run(() =>
-      this.cluster.members[site]?.requests.read(encodeGroup([getCommand(key)]), 'linearizable', (response) => {
+      this.cluster.members[site]?.requests.route(encodeGroup([getCommand(key)]), 'linearizable', (response) => {
         read.endedMs = this.nowMs
         read.result = response.outcome === 'done' ? 0 : response.message
       }),

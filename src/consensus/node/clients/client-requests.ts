@@ -104,7 +104,7 @@ export class ClientRequests {
   }
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
-    this.read(group, 'log', respond, '', requester)
+    this.route(group, 'log', respond, '', requester)
   }
 
   openStream(): Stream | null {
@@ -116,7 +116,7 @@ export class ClientRequests {
   }
 
   /** Routes every request, including a write, which has the mode `log`. */
-  read(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
+  route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
     const consistency = mode === 'ordered' || mode === 'local' ? 'linearizable' : mode
     const isWatching = isWatch(group)
     // A watch costs nothing while it waits, so it is charged only for its results.

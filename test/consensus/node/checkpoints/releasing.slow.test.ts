@@ -38,7 +38,7 @@ async function leftBehind(): Promise<{ world: World; peer: ReplicaRun; run: Repl
 /** Resolves with the outcome of a read. */
 function read({ requests }: ReplicaRun, group: Uint8Array, consistency: Consistency, min = ''): Promise<string> {
   return new Promise((resolve) => {
-    requests.read(group, consistency, (response) => resolve(response.outcome === 'done' ? 'done' : response.code), min)
+    requests.route(group, consistency, (response) => resolve(response.outcome === 'done' ? 'done' : response.code), min)
   })
 }
 

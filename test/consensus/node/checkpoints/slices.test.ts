@@ -139,7 +139,7 @@ for (const [consistency, command] of Object.entries(LARGE_READS) as [Consistency
         max = Math.max(max, bytes)
         responded.push(i)
       }
-      member.requests.read(
+      member.requests.route(
         encodeGroup([command]),
         consistency,
         respond,
@@ -189,7 +189,7 @@ test('a group of reads without the log is served in part if it would take too lo
   const command = transactionCommand({ then: new Array(5).fill({ get: 'large' }) })
   machine.total = 0
   const response = await new Promise<GroupResponse>((resolve) => {
-    member.requests.read(encodeGroup(new Array(COMMANDS).fill(command)), 'stale', resolve)
+    member.requests.route(encodeGroup(new Array(COMMANDS).fill(command)), 'stale', resolve)
   })
   const results = new ResultReader((response as GroupResponse & { outcome: 'done' }).results)
   const statuses: Status[] = []

@@ -39,7 +39,7 @@ for (const [what, mode, command] of CASES) {
         crowd.take(budget.limitBytes)
         const [responses, account] = [[] as string[], budget.open()]
         const ask = (key: string, requester: Requester) =>
-          requests.read(encodeGroup([command(key)]), mode, (one) => responses.push(describe(one)), '', requester)
+          requests.route(encodeGroup([command(key)]), mode, (one) => responses.push(describe(one)), '', requester)
         ask('large', { acceptsLargeReplies: true, account })
         ask('large', { acceptsLargeReplies: true })
         ask('small', { acceptsLargeReplies: true })

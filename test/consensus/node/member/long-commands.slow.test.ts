@@ -44,7 +44,7 @@ class Clients {
       if (response.outcome === 'done') onlyResult(response.results)
       else this.failures.push(`${id}: ${response.outcome}: ${response.message}`)
     }
-    processes[id]?.run(() => members[id]?.requests.read(encodeGroup([command]), mode, respond, '', requester))
+    processes[id]?.run(() => members[id]?.requests.route(encodeGroup([command]), mode, respond, '', requester))
   }
 
   /** Keeps a replica busy with long commands, one after the other, until the returned function is called. */
@@ -53,7 +53,7 @@ class Clients {
     const process = processes[id] as SimulatedProcess
     let isStopped = false
     const send = () => {
-      if (!isStopped) members[id]?.requests.read(encodeGroup([command]), mode, () => process.soon(send))
+      if (!isStopped) members[id]?.requests.route(encodeGroup([command]), mode, () => process.soon(send))
     }
     process.run(send)
     return () => {

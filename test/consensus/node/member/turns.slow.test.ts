@@ -27,7 +27,7 @@ test('admitted writes execute in time although clients take most of each iterati
       process.run(() => {
         for (let i = 0; i < WRITES; i++) {
           const group = encodeGroup([putCommand(SLOW_KEY, 'v')])
-          members[0]?.requests.read(group, 'log', ({ outcome }) => outcomes.push(outcome))
+          members[0]?.requests.route(group, 'log', ({ outcome }) => outcomes.push(outcome))
         }
         process.soon(serveCrowd)
       })

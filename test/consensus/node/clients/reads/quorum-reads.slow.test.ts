@@ -89,7 +89,7 @@ async function withMembers(
 
 function read(member: EpochRunner, commands: readonly Uint8Array[], mode: ReadMode): Promise<GroupResponse> {
   return new Promise((resolve) => {
-    member.requests.read(encodeGroup(commands), mode, (response) => {
+    member.requests.route(encodeGroup(commands), mode, (response) => {
       resolve(response.outcome === 'done' ? { ...response, results: response.results.slice() } : response)
     })
   })
@@ -221,7 +221,7 @@ test('many groups that wait for such a key get partial responses over several tu
     const groups = (4 * WORK_PER_TURN) / MAX_VALUE_BYTES
     let responded = 0
     for (let i = 0; i < groups; i++) {
-      second.member.requests.read(gets, 'linearizable', (response) => {
+      second.member.requests.route(gets, 'linearizable', (response) => {
         assert.is(response.outcome, 'done')
         bytes += (response as GroupResponse & { outcome: 'done' }).results.length
         max = Math.max(max, bytes)

@@ -38,7 +38,7 @@ async function ask(
   let said: string | null = null
   const { member, process } = cluster.replicas[id] as (typeof cluster.replicas)[0]
   process.run(() =>
-    member.requests.read(encodeGroup([command]), how, (response) => {
+    member.requests.route(encodeGroup([command]), how, (response) => {
       if (response.outcome !== 'done') said = response.code
       else {
         const { outcome, value } = readResult(onlyResult(response.results))
