@@ -109,7 +109,7 @@ test('a pause between two pipelined HTTP requests closes their connection', asyn
   await replica.ready()
   const socket = connectTcp(http.port, host).on('error', () => {})
   try {
-    // These requests need no I/O, so the connection waits for its turn whenever other code runs.
+    // These requests need no I/O, so the connection waits for its quantum whenever other code runs.
     socket.write(`GET /readyz HTTP/1.1\r\nHost: ${host}\r\n\r\n`.repeat(30))
     await once(socket.resume(), 'data')
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000)

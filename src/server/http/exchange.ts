@@ -46,7 +46,7 @@ const REQUEST_BYTES = 4 << 10
 /** The work of parsing a request and responding to it, as the scheduler counts it: about 0.1 ms. */
 const REQUEST_WORK = 12 << 10
 
-/** The paths that need no turn, unless they are pipelined. */
+/** The paths that need no quantum, unless they are pipelined. */
 const MONITORING = /^\/(livez|readyz|metrics|status)\b/
 
 /** The memory of a buffer or a string, without its contents. */
@@ -78,7 +78,7 @@ export class HttpConnection {
   #running: HttpReply | null = null
   #failure: BadRequest | null = null
   #ended = false
-  /** Whether an open request had to wait for its turn, and when input was last read, in ms of `performance.now`. */
+  /** Whether an open request had to wait for its quantum, and when input was last read, in ms of `performance.now`. */
   #hasWaited = false
   #readMs = 0
   /** True until the client has sent an authorized request. */
@@ -105,7 +105,7 @@ export class HttpConnection {
     // The client may have written elsewhere since it gave up, so the requests that have waited must not run.
     socket.on('end', () => {
       if (!this.#hasWaited || performance.now() - this.#readMs < GIVE_UP_MS) return
-      if (this.#awaitsTurn) this.#cutOff()
+      if (this.#awaitsQuantum) this.#cutOff()
       else this.closeAfterResponse()
     })
     // Node resumes the socket after each request that it has parsed.
@@ -131,7 +131,7 @@ export class HttpConnection {
     return this.#waiting.length >= MAX_WAITING || (this.#failure !== null && !this.#ended)
   }
 
-  get #awaitsTurn(): boolean {
+  get #awaitsQuantum(): boolean {
     return this.account.flow.isWaiting
   }
 
@@ -139,7 +139,7 @@ export class HttpConnection {
   get #awaitsClient(): boolean {
     const running = this.#running
     if (running === null) return true
-    if (this.#awaitsTurn) return false
+    if (this.#awaitsQuantum) return false
     return !running.open || !(running.request.complete || this.account.isWaiting)
   }
 
@@ -188,7 +188,7 @@ export class HttpConnection {
   /** Discards all input after an outage, and closes the connection. A running request still gets a response. */
   hangUp(): void {
     const running = this.#running
-    if (running === null || this.#awaitsTurn) return this.#cutOff()
+    if (running === null || this.#awaitsQuantum) return this.#cutOff()
     this.closeAfterResponse()
     running.response.shouldKeepAlive = false
     running.response.once('close', () => this.#socket.destroySoon())
@@ -213,24 +213,24 @@ export class HttpConnection {
       this.account.flow.cancel()
       this.#next()
     })
-    // A connection that waited unauthenticated would be evicted, so it takes its turn after the login. That may follow
+    // A connection that waited unauthenticated would be evicted, so it gets a quantum after the login. That may follow
     // a CORS preflight or a challenge.
     if (this.isUnauthenticated && this.#loginRequests++ < 2) this.#serve(reply)
-    else this.inTurn(reply)
+    else this.inQuantum(reply)
   }
 
-  /** Serves the running request when the connection has a turn, or refuses it if that takes too long. */
-  inTurn(reply: HttpReply): void {
-    // A turn serves one request. The next one is enough to show that the connection is not light.
+  /** Serves the running request when the connection has a quantum, or refuses it if that takes too long. */
+  inQuantum(reply: HttpReply): void {
+    // A quantum serves one request. The next one is enough to show that the connection is not light.
     const requests = Math.min(1 + this.#waiting.length, 2)
     if (requests === 1 && MONITORING.test(reply.request.url ?? '')) return this.#serve(reply)
     const [{ flow }, work] = [this.account, requests * REQUEST_WORK]
-    const onTurn = () => {
+    const onQuantum = () => {
       if (flow.isLate(work)) reply.refuse(ErrorCode.busy, OVERDUE)
       else if (reply.open) this.#serve(reply)
     }
     flow.received(work)
-    if (flow.ask(work, onTurn, requests) > 0) return this.#serve(reply)
+    if (flow.ask(work, onQuantum, requests) > 0) return this.#serve(reply)
     this.#hasWaited = true
   }
 

@@ -124,8 +124,8 @@ export class Routes {
       this.#port.admitted(reply)
       // A crowd of expensive requests says nothing about a client that comes for another route.
       reply.connection.account.flow.setKind(`${method} ${target.name}`)
-      // The request is handled again in its turn.
-      if (reply.open) reply.connection.inTurn(reply)
+      // The request is handled again in its quantum.
+      if (reply.open) reply.connection.inQuantum(reply)
       return
     }
     const { methods, role, isOfStore } = RULES[target.name]

@@ -63,10 +63,10 @@ const SEND_BELOW_BYTES = 64 << 10
 /** An idle client is pinged first; its connection is closed if it stays silent for this long. */
 const SILENT_CLIENT_MS = 32_000
 
-/** Until its first response, a client needs no turn for this much: a few small requests. */
+/** Until its first response, a client needs no quantum for this much: a few small requests. */
 const NEWCOMER_BYTES = 4 << 10
 
-/** A connection that waits for a turn reads this much ahead, because a paused socket hides the age of its input. */
+/** A connection that waits for a quantum reads this much ahead, because a paused socket hides the age of its input. */
 const READ_AHEAD_BYTES = 2 << 20
 
 /** After this many refusals of late requests, the scheduler checks the time of its slice. */
@@ -275,7 +275,7 @@ export class ClientWebSockets {
       // The usual message is a single request that may run at once, and is never pending.
       if (requests !== 1 || connection.pending.bytes > 0 || this.#ask(connection, bytes.length) === 0) {
         connection.pending.add(bytes)
-        return this.#runTurns(connection, 0, 0)
+        return this.#runQuanta(connection, 0, 0)
       }
     }
     this.#handle(connection, bytes, false)
@@ -283,11 +283,11 @@ export class ClientWebSockets {
   }
 
   /**
-   * Handles requests until `work` is spent, and then for as long as further turns are granted at once.
+   * Handles requests until `work` is spent, and then for as long as further quanta are granted at once.
    *
-   * @param refusals how many late requests may be refused without a turn
+   * @param refusals how many late requests may be refused without a quantum
    */
-  #runTurns(connection: ClientConnection, work: number, refusals: number): void {
+  #runQuanta(connection: ClientConnection, work: number, refusals: number): void {
     const { pending, account } = connection
     const { budget } = this.#replica
     for (let [leftWork, leftRefusals] = [work, refusals]; pending.bytes > 0; ) {
@@ -313,12 +313,12 @@ export class ClientWebSockets {
     this.flush()
   }
 
-  /** Returns the work that may be submitted now of `bytes` of input, or 0 if the connection must wait for its turn. */
+  /** Returns the work that may be submitted now of `bytes` of input, or 0 if the connection must wait for a quantum. */
   #ask(connection: ClientConnection, bytes: number): number {
     const { account, requestedBytes } = connection
     // The library reconnects after 800 ms of silence, so a wait for a guessed cost could keep it a newcomer for ever.
     if (requestedBytes + bytes <= NEWCOMER_BYTES && account.flow.isNewcomer) return Number.POSITIVE_INFINITY
-    return account.flow.ask(bytes, (work) => this.#runTurns(connection, work, REFUSALS_AT_ONCE))
+    return account.flow.ask(bytes, (work) => this.#runQuanta(connection, work, REFUSALS_AT_ONCE))
   }
 
   /** Returns the group of the request that the bytes contain, if any. */

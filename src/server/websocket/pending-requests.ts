@@ -3,7 +3,7 @@ import { readU32 } from '../../core/base/bytes.ts'
 /** The memory of a message, in addition to its size. */
 const OVERHEAD_BYTES = 128
 
-/** The messages of a WebSocket that wait for a turn. Each is a frame of requests, which are taken one at a time. */
+/** The messages of a WebSocket that wait for a quantum. Each is a frame of requests, which are taken one at a time. */
 export class PendingRequests {
   /** The size of the requests, and the memory of their messages. */
   bytes = 0

@@ -116,7 +116,7 @@ for (const [what, start] of some('neighbours of an open loop', NEIGHBOURS, 1)) {
     ['single commands', shared, 2000],
     ['batches', batched, 4000],
   ] as const)
-    test(`${what} leaves turns by age to an open loop of ${whom}`, () =>
+    test(`${what} leaves quanta by age to an open loop of ${whom}`, () =>
       withBusySites(1, async (cluster) => {
         const [site] = cluster.sites
         const neighbour = start(site)

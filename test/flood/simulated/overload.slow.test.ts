@@ -142,7 +142,7 @@ for (const [what, request] of [
     }))
 }
 
-test('a request that has waited too long for its turn is refused, and the library beside it is served', () =>
+test('a request that has waited too long for its quantum is refused, and the library beside it is served', () =>
   withBusySites(1, async ({ sites: [site], sleep }) => {
     const client = await site.library()
     const key = 'k'.repeat(600)
@@ -156,7 +156,7 @@ test('a request that has waited too long for its turn is refused, and the librar
     const crowd = new SimulatedCrowd(site, plan)
     const counts = await Promise.all(Array.from({ length: 50 }, () => client.increment(key)))
     assert.is(Math.max(...counts), 51)
-    // The turns before that of the refused client take 3 s.
+    // The quanta before that of the refused client take 3 s.
     await sleep(3500)
     assert.equal([crowd.errors, crowd.successes > 0], [1, true])
     crowd.close()

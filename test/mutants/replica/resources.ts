@@ -29,7 +29,7 @@ export const RESOURCE_USE: readonly Mutant[] = [
     detector: { by: 'test', file: 'server/websocket/client-websockets.test.ts' },
   },
   {
-    name: 'resources: a burst of requests needs no turn',
+    name: 'resources: a burst of requests needs no quantum',
     patches: [{ file: 'server/websocket/client-websockets.ts', from: 'bytes.length, requests)', to: 'bytes.length)' }],
     detector: { by: 'test', file: 'server/websocket/client-websockets.test.ts' },
   },

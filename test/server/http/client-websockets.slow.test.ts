@@ -21,10 +21,10 @@ import { MAX_IN_FLIGHT_BYTES } from '../../../src/server/websocket/client-websoc
 import { getCommand, incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { proofOf } from '../../../src/store/users/credentials.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { withholdQuanta } from '../../support/quanta.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { assertWithin } from '../../support/time-limits.ts'
-import { withholdTurns } from '../../support/turns.ts'
 import { until } from '../../support/until.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { ask } from './ask.ts'
@@ -231,9 +231,9 @@ test('an admitted client is never evicted by unauthenticated connections', async
   await client.leave()
 })
 
-test('a crowd that waits for its first turns is not evicted, and delays no newcomer on another route', async () => {
+test('a crowd that waits for its first quanta is not evicted, and delays no newcomer on another route', async () => {
   const { budget } = requestsOf(replicas.replica(0))
-  const restore = withholdTurns(budget)
+  const restore = withholdQuanta(budget)
   const { newcomerWork } = budget.scheduler
   newcomerWork.set('get keys', 1 << 20)
   const port = Number(new URL(replicas.url(0)).port)

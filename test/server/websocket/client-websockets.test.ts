@@ -17,8 +17,8 @@ import {
 } from '../../../src/server/websocket/client-websockets.ts'
 import { putCommand } from '../../../src/store/encoding/commands.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { withholdQuanta } from '../../support/quanta.ts'
 import { suite } from '../../support/suite.ts'
-import { withholdTurns } from '../../support/turns.ts'
 
 const test = suite('the time and the memory that client WebSockets take')
 
@@ -94,7 +94,7 @@ async function withPort(body: (port: Port, replica: Requests) => void | Promise<
   }
 }
 
-test('a crowd takes turns, each connection in order, and a light client passes it', () =>
+test('a crowd waits for quanta, each connection in order, and a light client passes it', () =>
   withPort((port) => {
     const [a, b, small] = [port.connect('a'), port.connect('b'), port.connect('s')]
     a(4, 400_000)
@@ -110,7 +110,7 @@ test('a crowd takes turns, each connection in order, and a light client passes i
 
 test('a connection that waits reads 2 MiB ahead, but nothing if memory is short', () =>
   withPort((port, { budget }) => {
-    const release = withholdTurns(budget)
+    const release = withholdQuanta(budget)
     const [a, b] = [port.connect('a'), port.connect('b')]
     a(20, 100_000)
     assert.equal([...port.paused], [])
@@ -125,9 +125,9 @@ test('a connection that waits reads 2 MiB ahead, but nothing if memory is short'
     assert.equal([port.submitted.length, [...port.paused]], [22, []])
   }))
 
-test('a turn ends between two requests of a message, and covers many small messages', () =>
+test('a quantum ends between two requests of a message, and covers many small messages', () =>
   withPort((port, { budget }) => {
-    const release = withholdTurns(budget)
+    const release = withholdQuanta(budget)
     const [a, b] = [port.connect('a'), port.connect('b')]
     a(1, 1, 5000)
     b(5000, 1)
@@ -139,7 +139,7 @@ test('a turn ends between two requests of a message, and covers many small messa
 
 test('late requests are refused only in slices, however many were read ahead', () =>
   withPort((port, { budget }) => {
-    withholdTurns(budget)
+    withholdQuanta(budget)
     const send = port.connect('a')
     send(100, 1, 100)
     port.nowMs = 2100
@@ -158,17 +158,17 @@ test('requests beyond the in-flight byte limit are refused', () =>
     assert.equal([port.submitted.length, port.codes], [MAX_IN_FLIGHT_BYTES >> 20, Array(4).fill('busy')])
   }))
 
-test('the first small request of a client needs no turn, however expensive other newcomers were', () =>
+test('the first small request of a client needs no quantum, however expensive other newcomers were', () =>
   withPort((port, { budget }) => {
-    withholdTurns(budget)
+    withholdQuanta(budget)
     budget.scheduler.newcomerWork.set('', 30e6)
     port.connect('s')(1, 1)
     assert.equal(port.submitted, ['s1'])
   }))
 
-test('a client whose requests are all refused at once stays a newcomer, but needs turns after the first few', () =>
+test('a client whose requests are all refused at once stays a newcomer, but needs quanta after the first few', () =>
   withPort((port, { budget }) => {
-    withholdTurns(budget)
+    withholdQuanta(budget)
     budget.scheduler.newcomerWork.set('', 30e6)
     const send = port.connect('s')
     for (let count = 0; count < 10; count++) {
@@ -178,13 +178,13 @@ test('a client whose requests are all refused at once stays a newcomer, but need
     assert.equal([port.submitted.length, budget.scheduler.waiting], [4, 1])
   }))
 
-/** Runs `body` with a client past its first 4 KiB, while a crowd has all turns until `release` is called. */
+/** Runs `body` with a client past its first 4 KiB, while a crowd has all quanta until `release` is called. */
 function besideCrowd(body: (port: Port, send: ReturnType<Port['connect']>, release: () => void) => void) {
   return withPort((port, { budget }) => {
     const send = port.connect('s')
     send(1, 4000)
     port.iteration()
-    body(port, send, withholdTurns(budget))
+    body(port, send, withholdQuanta(budget))
   })
 }
 
@@ -193,7 +193,7 @@ for (const [count, depth, passed] of [
   [20, 5, 5],
   [1, 100, 0],
 ] as const) {
-  test(`a burst of ${count} × ${depth} requests needs turns, although none stays in flight`, () =>
+  test(`a burst of ${count} × ${depth} requests needs quanta, although none stays in flight`, () =>
     besideCrowd((port, send, release) => {
       send(count, 1, depth)
       assert.equal(port.submitted.length, passed)
@@ -203,14 +203,14 @@ for (const [count, depth, passed] of [
     }))
 }
 
-test('requests that arrive a few at a time need no turn, also after a burst', () =>
+test('requests that arrive a few at a time need no quantum, also after a burst', () =>
   withPort((port, { budget }) => {
     const send = port.connect('s')
-    const release = withholdTurns(budget)
+    const release = withholdQuanta(budget)
     send(1, 1, 100)
     release()
     port.iteration()
-    withholdTurns(budget)
+    withholdQuanta(budget)
     for (let count = 0; count < 10; count++) {
       port.iteration()
       send(2, 1, 4)

@@ -1,22 +1,22 @@
 import { InputAge } from './input-age.ts'
-import { LIGHT_WORK, MIN_TURN_WORK, SLICE_WORK, WORK_PER_MS } from './work.ts'
+import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_WORK, WORK_PER_MS } from './work.ts'
 
 /** After this long, a waiting connection is overdue whatever its debt, and a slice starts whatever is in flight. */
 export const MAX_WAIT_MS = 1000
 
-/** Older input is not preferred, or a deep pipeline would get all turns by age. */
+/** Older input is not preferred, or a deep pipeline would get all quanta by age. */
 const MAX_AGE_MS = 1000
 
 /** The most that either half of the work may be ahead of the other. */
 const MAX_LEAD_WORK = 1000 * WORK_PER_MS
 
-/** Why a connection gets a turn. All but `debt` belong to the half by age. */
+/** Why a connection gets a quantum. All but `debt` belong to the half by age. */
 export type Reason = 'debt' | 'age' | 'growth' | 'overdue'
 
 /** What the scheduler knows of a connection. Ports use its `Flow` instead. */
 export class Contender {
-  /** Called with the work of the turn that the connection waits for; null if it does not wait. */
-  onTurn: ((work: number) => void) | null = null
+  /** Called with the work of the quantum that the connection waits for; null if it does not wait. */
+  onQuantum: ((work: number) => void) | null = null
   /** Since when it waits, in ms. */
   sinceMs = 0
   readonly input: InputAge = new InputAge()
@@ -29,21 +29,21 @@ export class Contender {
   extraWork = 0
   /** The ratio of {@link inputWork} to the part of it that the size and the number of the commands give. */
   workFactor = 1
-  /** The reason for its last turn; null if it had no competitors. */
+  /** The reason for its last quantum; null if it had no competitors. */
   reason: Reason | null = null
-  /** Whether that turn has submitted no request, because the port served it by itself. */
+  /** Whether that quantum has submitted no request, because the port served it by itself. */
   isUnused = false
-  /** What that turn has counted towards its half before it has submitted a request. */
+  /** What that quantum has counted towards its half before it has submitted a request. */
   advanceWork = 0
   /** The predicted work that it has submitted while it was heavy, and that has no response yet. */
   heavyWork = 0
-  /** The virtual times at which its charged work ends: all of it, and that of its turns by age. */
+  /** The virtual times at which its charged work ends: all of it, and that of its quanta by age. */
   finish = 0
   finishByAge = 0
 }
 
 /**
- * The heavy connections that wait for a turn, and their order (flow.md). Half of the work goes to the least debt, so
+ * The heavy connections that wait for a quantum, and their order (flow.md). Half of the work goes to the least debt, so
  * that a modest client does not wait for a crowd. The other half goes to the oldest input, because an equal share is
  * not enough for a connection that carries all the requests of an application.
  */
@@ -69,7 +69,7 @@ export class FairQueue {
   }
 
   remove(contender: Contender, nowMs: number): void {
-    contender.onTurn = null
+    contender.onQuantum = null
     contender.input.stop(nowMs)
     this.waiting.delete(contender)
   }
@@ -80,7 +80,7 @@ export class FairQueue {
     return first !== undefined && nowMs >= first.sinceMs + MAX_WAIT_MS ? first : undefined
   }
 
-  /** Returns whose turn is next, in a queue that is not empty. Every other turn goes to an overdue connection. */
+  /** Returns whose quantum is next, in a queue that is not empty. Every other quantum goes to an overdue connection. */
   next(nowMs: number): [Contender, Reason] {
     const overdue = this.#isOverdueNext ? this.overdue(nowMs) : undefined
     if (overdue !== undefined) return [overdue, 'overdue']
@@ -89,9 +89,9 @@ export class FairQueue {
     return [this.#oldest(nowMs, reason), reason]
   }
 
-  /** Whether the debt and the known input of a connection are together less than a turn, which its half can spare. */
+  /** Whether the debt and the known input of a connection add up to less than a quantum, which its half can spare. */
   isModest({ isNewcomer, finish, heavyWork, inputWork }: Contender): boolean {
-    return !isNewcomer && this.#leadWork > -SLICE_WORK && finish - this.#now + heavyWork + inputWork < MIN_TURN_WORK
+    return !isNewcomer && this.#leadWork > -SLICE_WORK && finish - this.#now + heavyWork + inputWork < MIN_QUANTUM_WORK
   }
 
   #leastDebt(): Contender {
@@ -102,7 +102,7 @@ export class FairQueue {
   }
 
   /**
-   * Ties go to the least debt from turns by age. For `growth`, the time for which input has kept arriving counts twice:
+   * Ties go to the least debt from quanta by age. For `growth`, the time that input has kept arriving counts twice:
    * a loader only slows down while it waits, whereas the backlog of an application grows. So does that of an endless
    * stream, which is why only half of this work is given that way.
    */
@@ -118,14 +118,14 @@ export class FairQueue {
     return best
   }
 
-  /** Removes a connection whose turn begins. */
+  /** Removes a connection whose quantum begins. */
   take(contender: Contender, nowMs: number): void {
     this.remove(contender, nowMs)
     this.#isOverdueNext = !this.#isOverdueNext
   }
 
-  /** Commands that the port serves by itself never reach the replica, so a turn is charged in advance. */
-  chargeTurn(contender: Contender, reason: Reason | null, work: number): void {
+  /** Commands that the port serves by itself never reach the replica, so a quantum is charged in advance. */
+  chargeQuantum(contender: Contender, reason: Reason | null, work: number): void {
     contender.finish += LIGHT_WORK
     contender.reason = reason
     contender.isUnused = true
@@ -133,13 +133,13 @@ export class FairQueue {
     this.count(contender, reason, work)
   }
 
-  /** Replaces the advance of a turn with the predicted work of its requests. */
+  /** Replaces the advance of a quantum with the predicted work of its requests. */
   submitted(contender: Contender, work: number): void {
     this.count(contender, contender.reason, work - contender.advanceWork)
     contender.advanceWork = 0
   }
 
-  /** Counts work towards the half of a turn. It is negative if it corrects a prediction that was too high. */
+  /** Counts work towards the half of a quantum. It is negative if it corrects a prediction that was too high. */
   count(contender: Contender, reason: Reason | null, work: number): void {
     if (reason === null) return
     this.#leadWork = bounded(this.#leadWork + (reason === 'debt' ? -work : work))

@@ -1,7 +1,7 @@
 import { COMMAND_WORK } from '../../execution/batch-execution.ts'
 import { Contender } from './fair-queue.ts'
 import type { Scheduler } from './scheduler.ts'
-import { LIGHT_WORK, MIN_TURN_WORK, UNIT_NS } from './work.ts'
+import { LIGHT_WORK, MIN_QUANTUM_WORK, UNIT_NS } from './work.ts'
 
 /** More requests in one iteration make a connection heavy, because a refusal takes time but is never in flight. */
 const LIGHT_REQUESTS = 8
@@ -17,7 +17,7 @@ const DECAY = 16
 export const GIVE_UP_MS = 500
 
 /**
- * One connection as the scheduler serves it (fair queueing). Its port asks it for turns, and the replica charges it. It
+ * A connection in the fair queueing of its replica. Its port asks it for quanta, and the replica charges it. It
  * predicts the work of the input from the last commands.
  */
 export class Flow {
@@ -48,13 +48,13 @@ export class Flow {
     return this.#contender.isNewcomer
   }
 
-  /** Whether the connection was not light when it last asked for a turn. */
+  /** Whether the connection was not light when it last asked for a quantum. */
   get isHeavy(): boolean {
     return this.#isHeavy
   }
 
   get isWaiting(): boolean {
-    return this.#contender.onTurn !== null
+    return this.#contender.onQuantum !== null
   }
 
   /** Only newcomers of the same kind predict each other. A port may use a small set of kinds. */
@@ -62,7 +62,7 @@ export class Flow {
     this.#kind = kind
   }
 
-  /** Says whether the port refuses the waiting input when it is late. It then gets a turn of 0 work, at no cost. */
+  /** Says whether the port refuses the waiting input when it is late. It then gets a quantum of 0 work, at no cost. */
   setDeadline(hasDeadline: boolean): void {
     this.#contender.hasDeadline = hasDeadline
   }
@@ -87,12 +87,12 @@ export class Flow {
   }
 
   /**
-   * Asks to parse and submit input of this size. Returns the work that may be submitted now; any turn allows one
-   * command. After 0, `onTurn` is called with the work of a later turn. A further call keeps the place in the queue.
+   * Asks to parse and submit input of this size. Returns the work that may be submitted now; any quantum allows one
+   * command. After 0, `onQuantum` is called with the work of a later quantum. Another call keeps its queue position.
    *
    * @param count the number of commands in the input, if it is known
    */
-  ask(bytes: number, onTurn: (work: number) => void, count?: number): number {
+  ask(bytes: number, onQuantum: (work: number) => void, count?: number): number {
     const contender = this.#contender
     if (contender.isUnused) {
       contender.extraWork = Math.floor(contender.extraWork / DECAY)
@@ -104,9 +104,9 @@ export class Flow {
     contender.inputWork = knownWork + commands * contender.extraWork
     contender.workFactor = knownWork > 0 ? contender.inputWork / knownWork : 1
     this.#isHeavy = this.#flightWork + contender.inputWork > LIGHT_WORK || this.#recentRequests > LIGHT_REQUESTS
-    if (this.#isHeavy) return this.#scheduler.ask(contender, bytes, onTurn)
-    if (contender.onTurn !== null) this.cancel()
-    return MIN_TURN_WORK
+    if (this.#isHeavy) return this.#scheduler.ask(contender, bytes, onQuantum)
+    if (contender.onQuantum !== null) this.cancel()
+    return MIN_QUANTUM_WORK
   }
 
   /** Gives up the place in the queue, if the connection has one. */

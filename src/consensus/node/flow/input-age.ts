@@ -9,7 +9,7 @@ interface Mark {
 }
 
 /**
- * How long the input of a connection has waited for turns. It does not age in between, when it waits for a response,
+ * How long the input of a connection has waited for quanta. It does not age in between, when it waits for a response,
  * for memory or for its own client. The marks grow with the logarithm of the age, and go when their input is parsed.
  */
 export class InputAge {

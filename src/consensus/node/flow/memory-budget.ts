@@ -359,7 +359,7 @@ export class MemoryBudget {
   get #isHeldByWaiters(): boolean {
     let otherBytes = this.#usedBytes - this.#idleBytes
     for (const account of this.#accounts) {
-      // A turn may depend on a grant too, because heavy work in flight keeps the others waiting.
+      // A quantum may depend on a grant too, because heavy work in flight keeps the others waiting.
       const isWaiting = account.isWaiting || account.replies.size > 0 || account.flow.isWaiting
       if (isWaiting && account !== this.#own) otherBytes -= account.bytes - pinnedBytesOf(account)
     }

@@ -3,10 +3,10 @@ import { AcceptDebt } from './accept-priority.ts'
 import { Scarcity } from './backpressure.ts'
 import { type Contender, FairQueue, MAX_WAIT_MS, type Reason } from './fair-queue.ts'
 import { RestingTasks } from './rests.ts'
-import { MIN_TURN_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from './work.ts'
+import { MIN_QUANTUM_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from './work.ts'
 
-/** The turn of a connection without competitors. */
-const MAX_TURN_WORK = 8 << 20
+/** The quantum of a connection without competitors. */
+const MAX_QUANTUM_WORK = 8 << 20
 
 /** The work of one sync is being written, that of another waits for it, and that of a third is being prepared. */
 const SYNC_FACTOR = 3
@@ -24,7 +24,7 @@ export interface PipelineRoom {
 }
 
 /**
- * Decides when the heavy connections of all ports get their turns, and how large these are (flow.md). They wait in the
+ * Decides when the heavy connections of all ports get their quanta, and how large these are (flow.md). They wait in the
  * {@link FairQueue} with their input unparsed. They have only a window of work in flight together, so that the later
  * queues, which serve in order of arrival, stay short.
  */
@@ -41,15 +41,15 @@ export class Scheduler {
   readonly #clock: LoopClock
   readonly #queue = new FairQueue()
   readonly #acceptDebt: AcceptDebt
-  /** The predicted work that heavy connections have in flight, and that light ones have submitted since a turn. */
+  /** The predicted work that heavy connections have in flight, and that light ones have submitted since a quantum. */
   #heavyWork = 0
   #lightWork = 0
-  /** The work of the turns since the last slice began. */
+  /** The work of the quanta since the last slice began. */
   #spentWork = 0
-  /** When the last slice began; and the time and the idle time at the last turn. All are in ms. */
+  /** When the last slice began; and the time and the idle time at the last quantum. All are in ms. */
   #sliceMs = 0
-  #turnMs = 0
-  #turnIdleMs = 0
+  #quantumMs = 0
+  #quantumIdleMs = 0
   #isScheduled = false
   #isPolling = false
   #iteration = 0
@@ -62,7 +62,7 @@ export class Scheduler {
     this.#acceptDebt = new AcceptDebt(clock)
   }
 
-  /** The number of connections that wait for a turn. */
+  /** The number of connections that wait for a quantum. */
   get waiting(): number {
     return this.#queue.waiting.size
   }
@@ -84,25 +84,25 @@ export class Scheduler {
   }
 
   /** Implements `Flow.ask` for a heavy connection. */
-  ask(contender: Contender, bytes: number, onTurn: (work: number) => void): number {
-    if (contender.onTurn === null) {
+  ask(contender: Contender, bytes: number, onQuantum: (work: number) => void): number {
+    if (contender.onQuantum === null) {
       this.#queue.enter(contender)
       if (this.#spentWork < SLICE_WORK) {
         if (this.waiting === 0 && this.#fits(contender, this.#isStalled)) return this.#grant(contender, null)
         // Loaders keep the window full, so a single request would wait for their flight before its own.
         if (this.#queue.isModest(contender) && this.#fits(contender, false, SLICE_WORK))
-          return this.#spend(contender, 'debt', MIN_TURN_WORK)
+          return this.#spend(contender, 'debt', MIN_QUANTUM_WORK)
       }
       this.#queue.add(contender, this.#clock.now())
       this.#schedule()
     }
     contender.input.wait(bytes, this.#clock.now())
-    contender.onTurn = onTurn
+    contender.onQuantum = onQuantum
     return 0
   }
 
   cancel(contender: Contender): void {
-    if (contender.onTurn !== null) this.#queue.remove(contender, this.#clock.now())
+    if (contender.onQuantum !== null) this.#queue.remove(contender, this.#clock.now())
   }
 
   /** Whether the oldest input of a connection must be refused. */
@@ -121,7 +121,7 @@ export class Scheduler {
   /**
    * Charges the work of a request that has its response, and of which `heavyWork` was counted as in flight.
    *
-   * @param reason that of the turn in which it was submitted
+   * @param reason that of the quantum in which it was submitted
    */
   charge(contender: Contender, work: number, heavyWork: number, reason: Reason | null): void {
     contender.heavyWork -= heavyWork
@@ -133,46 +133,46 @@ export class Scheduler {
   }
 
   /**
-   * Whether the window has room for a turn. Beside a slice, it holds the work that waits for the network and the disks.
-   * A connection that keeps no other one waiting may also have its largest turn in flight.
+   * Whether the window has room for a quantum. Beside a slice, it holds work that waits for the network and disks.
+   * A connection that keeps no other one waiting may also have its largest quantum in flight.
    */
   #fits(contender: Contender, isStalled: boolean, spareWork = 0): boolean {
     const { work, roundTripMs, syncMs } = this.room()
-    if (work <= 0) return this.#heavyWork < MIN_TURN_WORK
-    const ownWork = this.waiting > 1 ? 0 : Math.min(contender.heavyWork, MAX_TURN_WORK)
+    if (work <= 0) return this.#heavyWork < MIN_QUANTUM_WORK
+    const ownWork = this.waiting > 1 ? 0 : Math.min(contender.heavyWork, MAX_QUANTUM_WORK)
     const syncWork = Math.min(SYNC_FACTOR * syncMs * WORK_PER_MS, this.#heavyWork - this.readWork)
     const windowWork = SLICE_WORK + roundTripMs * WORK_PER_MS + syncWork
     return isStalled || this.#heavyWork - ownWork < windowWork + spareWork
   }
 
-  /** Whether the work in flight does not keep the replica busy: it has had a slice to spare since the last turn. */
+  /** Whether the work in flight does not keep the replica busy: it has had a slice to spare since the last quantum. */
   get #isStalled(): boolean {
-    return this.#idleMs - this.#turnIdleMs + this.#lightWork / WORK_PER_MS >= SLICE_MS
+    return this.#idleMs - this.#quantumIdleMs + this.#lightWork / WORK_PER_MS >= SLICE_MS
   }
 
   get #idleMs(): number {
     return this.#clock.idle?.() ?? this.#clock.now()
   }
 
-  /** Starts a turn of a connection that is not in the queue, and returns its work. */
-  #grant(contender: Contender, reason: Reason | null, maxWork = MAX_TURN_WORK): number {
+  /** Starts a quantum of a connection that is not in the queue, and returns its work. */
+  #grant(contender: Contender, reason: Reason | null, maxWork = MAX_QUANTUM_WORK): number {
     const isAlone = this.waiting === 0 && this.#heavyWork === contender.heavyWork
     // The guess for a newcomer may be far too low.
     const isWhole = (reason === 'age' || reason === 'growth') && !contender.isNewcomer && !this.scarcity.isScarce
-    const fairWork = isAlone ? MAX_TURN_WORK : SLICE_WORK / (isWhole ? 1 : this.waiting + 1)
+    const fairWork = isAlone ? MAX_QUANTUM_WORK : SLICE_WORK / (isWhole ? 1 : this.waiting + 1)
     const roomWork = this.room().work * contender.workFactor
-    const work = Math.min(Math.max(Math.min(fairWork, roomWork), MIN_TURN_WORK), maxWork)
+    const work = Math.min(Math.max(Math.min(fairWork, roomWork), MIN_QUANTUM_WORK), maxWork)
     this.#lightWork = 0
-    this.#turnMs = this.#clock.now()
-    this.#turnIdleMs = this.#idleMs
+    this.#quantumMs = this.#clock.now()
+    this.#quantumIdleMs = this.#idleMs
     return this.#spend(contender, reason, work)
   }
 
-  /** Counts a turn against the slice, and returns its work. That of a modest request does not end a stall. */
+  /** Counts a quantum against the slice, and returns its work. That of a modest request does not end a stall. */
   #spend(contender: Contender, reason: Reason | null, work: number): number {
     const spentWork = Math.min(contender.inputWork, Math.max(work, contender.extraWork))
     this.#spentWork += spentWork
-    this.#queue.chargeTurn(contender, reason, spentWork)
+    this.#queue.chargeQuantum(contender, reason, spentWork)
     this.#acceptDebt.incur()
     if (this.#spentWork >= SLICE_WORK) this.#schedule()
     return work
@@ -195,7 +195,7 @@ export class Scheduler {
     this.#spentWork = 0
     if (this.first.run()) this.#acceptDebt.incur()
     this.#refuseLate(nowMs)
-    const isBlocked = !this.#runTurns(nowMs)
+    const isBlocked = !this.#runQuanta(nowMs)
     this.#isScheduled = (this.waiting > 0 && !isBlocked) || this.#spentWork >= SLICE_WORK
     if (this.#isScheduled) clock.soon(this.#runSlice)
     else if (isBlocked && !this.#isPolling) {
@@ -207,38 +207,38 @@ export class Scheduler {
     }
   }
 
-  /** Refusals would otherwise take the turns of the requests that they replace, and a crowd would never leave. */
+  /** Refusals would otherwise take the quanta of the requests that they replace, and a crowd would never leave. */
   #refuseLate(startMs: number): void {
     for (const contender of this.#queue.waiting) {
       if (!this.isLate(contender, startMs)) continue
-      const { onTurn } = contender
+      const { onQuantum } = contender
       this.#queue.remove(contender, startMs)
-      onTurn?.(0)
+      onQuantum?.(0)
       if (this.#clock.now() >= startMs + SLICE_MS) return
     }
   }
 
-  /** Runs the turns of a slice. Returns false if the next one must wait for work in flight. */
-  #runTurns(startMs: number): boolean {
+  /** Runs the quanta of a slice. Returns false if the next one must wait for work in flight. */
+  #runQuanta(startMs: number): boolean {
     const isStalled = this.#isStalled
-    const isForced = startMs >= this.#turnMs + MAX_WAIT_MS
+    const isForced = startMs >= this.#quantumMs + MAX_WAIT_MS
     while (this.waiting > 0) {
       const [next, reason] = this.#queue.next(startMs)
-      if (this.#fits(next, isStalled)) this.#runTurn(next, reason, MAX_TURN_WORK)
+      if (this.#fits(next, isStalled)) this.#runQuantum(next, reason, MAX_QUANTUM_WORK)
       else {
         // Only its reply may reveal that a client has left, so the overdue connections run one command each.
         const overdue = isForced ? this.#queue.overdue(startMs) : undefined
         if (overdue === undefined) return false
-        this.#runTurn(overdue, 'overdue', 1)
+        this.#runQuantum(overdue, 'overdue', 1)
       }
       if (this.#clock.now() >= startMs + SLICE_MS || this.#spentWork >= SLICE_WORK) break
     }
     return true
   }
 
-  #runTurn(contender: Contender, reason: Reason, maxWork: number): void {
-    const { onTurn } = contender
+  #runQuantum(contender: Contender, reason: Reason, maxWork: number): void {
+    const { onQuantum } = contender
     this.#queue.take(contender, this.#clock.now())
-    onTurn?.(this.#grant(contender, reason, maxWork))
+    onQuantum?.(this.#grant(contender, reason, maxWork))
   }
 }

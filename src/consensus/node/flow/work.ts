@@ -8,8 +8,8 @@ export const WORK_PER_MS: number = 1e6 / UNIT_NS
 /** A connection is light while it has at most this much work in flight and in its input. */
 export const LIGHT_WORK: number = 0.2 * WORK_PER_MS
 
-/** The work of the smallest turn. */
-export const MIN_TURN_WORK: number = WORK_PER_MS
+/** The work of the smallest quantum. */
+export const MIN_QUANTUM_WORK: number = WORK_PER_MS
 
 /** The time and the work that heavy connections get in one iteration of the event loop. */
 export const SLICE_MS = 10

@@ -6,7 +6,7 @@ import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
 import { GIVE_UP_MS } from '../../../consensus/node/flow/flow.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
-import { MIN_TURN_WORK } from '../../../consensus/node/flow/work.ts'
+import { MIN_QUANTUM_WORK } from '../../../consensus/node/flow/work.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
@@ -54,7 +54,7 @@ const MAX_PUSHED_BYTES = 32 << 20
 /** Processing input and writing replies each yield to the next turn after this long. */
 const TURN_MS = 5
 
-/** This much input needs no turn before the client has logged in. */
+/** This much input needs no quantum before the client has logged in. */
 const LOGIN_BYTES = 4 << 10
 
 /** A replica that refuses for this long what other replicas may accept disconnects its clients. */
@@ -125,8 +125,8 @@ export class RedisConnection implements Wire {
   /** Nothing is processed until a later turn of the event loop. */
   #isYielding = false
   #isWorking = false
-  /** The work of the turn that the scheduler has just granted; 0 if there is none. */
-  #turnWork = 0
+  /** The work of the quantum that the scheduler has just granted; 0 if there is none. */
+  #quantumWork = 0
   /** The replies of a partly written group. They are held back, so that no pub/sub message comes between them. */
   #begun: Uint8Array[] = []
   #begunBytes = 0
@@ -413,30 +413,30 @@ export class RedisConnection implements Wire {
     this.#read()
   }
 
-  /** Returns the work that the next group may have, or 0 if the connection must wait for its turn. */
-  #takeTurn(): number {
+  /** Returns the work that the next group may have, or 0 if the connection must wait for its quantum. */
+  #takeQuantum(): number {
     const { pending, retries } = this.#pipeline
     const { flow } = this.#account
-    const granted = this.#turnWork
-    this.#turnWork = 0
+    const granted = this.#quantumWork
+    this.#quantumWork = 0
     if (granted > 0) return granted
     // A large command was admitted when it began, and others wait behind a blocking command that has begun.
-    if (this.#parser.isLarge || this.session.endWait !== null) return MIN_TURN_WORK
-    const work = flow.ask(this.#parser.waiting + pending.bytes, this.#onTurn)
+    if (this.#parser.isLarge || this.session.endWait !== null) return MIN_QUANTUM_WORK
+    const work = flow.ask(this.#parser.waiting + pending.bytes, this.#onQuantum)
     if (work === 0 && this.#parser.waiting <= LOGIN_BYTES && !this.session.isAdmitted) {
       flow.cancel()
-      return MIN_TURN_WORK
+      return MIN_QUANTUM_WORK
     }
     retries.isPipeline ||= flow.isHeavy
     retries.hasWaited ||= work === 0
     return work
   }
 
-  readonly #onTurn = (work: number): void => {
-    this.#turnWork = work
+  readonly #onQuantum = (work: number): void => {
+    this.#quantumWork = work
     this.#probe()
     this.#advance()
-    this.#turnWork = 0
+    this.#quantumWork = 0
   }
 
   /** Processes no input until the returned function is called. */
@@ -532,9 +532,9 @@ export class RedisConnection implements Wire {
     }
     if (pipeline.awaitsEpoch) return this.#awaitEpoch()
     if (!this.#mayCollect || !pipeline.isOpen) return false
-    const turnWork = this.#takeTurn()
-    if (turnWork === 0) return false
-    const group = pipeline.nextGroup(turnWork)
+    const quantumWork = this.#takeQuantum()
+    if (quantumWork === 0) return false
+    const group = pipeline.nextGroup(quantumWork)
     if (pipeline.pending.isEmpty) this.#addInput(group)
     if (group.isEmpty || (group.isLocal && pipeline.postpone(group))) return false
     pipeline.submit(group, this.#options.requesters.of(this.session))

@@ -131,10 +131,10 @@ export class Pipeline {
     return this.#resultBytes + this.#expectedBytes < MAX_RESULT_BYTES && !this.retries.isPaused
   }
 
-  /** Starts the next group, for a turn of this much work, with the pending plans. */
-  nextGroup(turnWork: number): PlanGroup {
+  /** Starts the next group, for a quantum of this much work, with the pending plans. */
+  nextGroup(quantumWork: number): PlanGroup {
     const group = new PlanGroup()
-    group.maxWork = turnWork
+    group.maxWork = quantumWork
     group.extraWork = this.#account.flow.extraWork
     group.isRepeat = group.needsLog = this.#repeats !== null
     group.isFirst = this.#flights.length === 0

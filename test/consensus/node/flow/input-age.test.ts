@@ -4,7 +4,7 @@ import { InputAge } from '../../../../src/consensus/node/flow/input-age.ts'
 
 const test = suite('the age of input')
 
-test('input ages only while its connection waits for a turn', () => {
+test('input ages only while its connection waits for a quantum', () => {
   const age = new InputAge()
   age.receivedBytes += 100
   age.wait(100, 1000)

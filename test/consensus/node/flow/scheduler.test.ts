@@ -4,9 +4,9 @@ import { Contender, FairQueue } from '../../../../src/consensus/node/flow/fair-q
 import { Flow } from '../../../../src/consensus/node/flow/flow.ts'
 import { MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
 import { Scheduler } from '../../../../src/consensus/node/flow/scheduler.ts'
-import { MIN_TURN_WORK, SLICE_WORK } from '../../../../src/consensus/node/flow/work.ts'
+import { MIN_QUANTUM_WORK, SLICE_WORK } from '../../../../src/consensus/node/flow/work.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
-import { withholdTurns } from '../../../support/turns.ts'
+import { withholdQuanta } from '../../../support/quanta.ts'
 
 const test = suite('the scheduler')
 
@@ -77,10 +77,10 @@ test('large replies take turns while time is scarce, although memory is not', as
 /** Starts a connection that always has more commands of this size and metered work. Each response takes 1 ms. */
 function startHeavy({ time, budget }: ReturnType<typeof setUp>, bytes: number, meteredNs: number) {
   const { flow } = budget.open()
-  const turnsMs: number[] = []
+  const quantaMs: number[] = []
   const ask = () => flow.ask(LONG_BYTES, run) > 0 && run()
   const run = () => {
-    turnsMs.push(time.now)
+    quantaMs.push(time.now)
     const charge = flow.submitted(bytes, 1)
     time.after(1, () => {
       flow.metered(meteredNs, 1)
@@ -89,60 +89,60 @@ function startHeavy({ time, budget }: ReturnType<typeof setUp>, bytes: number, m
     })
   }
   ask()
-  return turnsMs
+  return quantaMs
 }
 
 test('heavy connections get about equal work, be it that of their requests or of their execution', async () => {
   const context = setUp()
-  const turns = [1, 2, 3, 4, 5].flatMap(() => [startHeavy(context, 1e6, 0), startHeavy(context, 10, 32e6)])
+  const quanta = [1, 2, 3, 4, 5].flatMap(() => [startHeavy(context, 1e6, 0), startHeavy(context, 10, 32e6)])
   await context.time.run(2000)
-  const [large, slow] = turns.map(({ length }) => length) as [number, number]
-  assert.ok(large > 2.5 * slow && large < 5 * slow, `${large} and ${slow} turns`)
+  const [large, slow] = quanta.map(({ length }) => length) as [number, number]
+  assert.ok(large > 2.5 * slow && large < 5 * slow, `${large} and ${slow} quanta`)
 })
 
-test('a connection with a large debt still gets a turn each second', async () => {
+test('a connection with a large debt still gets a quantum each second', async () => {
   const context = setUp()
   for (let count = 0; count < 10; count++) startHeavy(context, 1e6, 0)
-  const turnsMs = startHeavy(context, 10, 1e12)
+  const quantaMs = startHeavy(context, 10, 1e12)
   await context.time.run(7000)
   // Its input is the oldest only until that of the others is a second old too.
-  assert.is(turnsMs.filter((ms) => ms > 2000).length, 5)
+  assert.is(quantaMs.filter((ms) => ms > 2000).length, 5)
 })
 
-/** Makes a connection with one cheap command behind it ask for a turn. Returns when it got turns, and their work. */
+/** Makes a connection with one cheap command behind it ask for a quantum. Returns the time and work of each one. */
 function askOnce({ time, budget }: ReturnType<typeof setUp>, bytes: number, isNewcomer = false) {
   const { flow } = budget.open()
   if (!isNewcomer) flow.submitted(10, 1)(10)
-  const turns: { ms: number; work: number }[] = []
-  const onTurn = (work: number) => {
-    turns.push({ ms: time.now, work })
+  const quanta: { ms: number; work: number }[] = []
+  const onQuantum = (work: number) => {
+    quanta.push({ ms: time.now, work })
     const charge = flow.submitted(work, 0)
     time.after(1, () => charge(10))
   }
   flow.received(bytes)
-  const work = flow.ask(bytes, onTurn)
-  if (work > 0) onTurn(work)
-  return turns
+  const work = flow.ask(bytes, onQuantum)
+  if (work > 0) onQuantum(work)
+  return quanta
 }
 
 for (const [what, isNewcomer, isLagging, maxWork] of [
   ['takes a whole slice', false, false, SLICE_WORK],
-  ['of a newcomer is small', true, false, MIN_TURN_WORK],
-  ['is small while time is scarce', false, true, MIN_TURN_WORK],
+  ['of a newcomer is small', true, false, MIN_QUANTUM_WORK],
+  ['is small while time is scarce', false, true, MIN_QUANTUM_WORK],
 ] as const) {
-  test(`a turn by age ${what}`, async () => {
+  test(`a quantum by age ${what}`, async () => {
     const context = setUp()
     await context.pass(200, { isLagging })
-    const release = withholdTurns(context.budget)
+    const release = withholdQuanta(context.budget)
     const all = Array.from({ length: 30 }, () => askOnce(context, LONG_BYTES, isNewcomer))
     release()
     await context.pass(900, { isLagging })
     const [first, second] = all.flat().map(({ work }) => work)
-    assert.equal([first, second], [MIN_TURN_WORK, maxWork])
+    assert.equal([first, second], [MIN_QUANTUM_WORK, maxWork])
   })
 }
 
-test('the halves are balanced by metered work, so expensive turns by age leave many turns by debt', () => {
+test('the halves are balanced by metered work, so expensive quanta by age leave many quanta by debt', () => {
   const queue = new FairQueue()
   const [old, cheap] = [new Contender(), new Contender()]
   old.finish = 1e12
@@ -150,28 +150,28 @@ test('the halves are balanced by metered work, so expensive turns by age leave m
     contender.input.wait(1, 100 * at)
     queue.add(contender, 100 * at)
   }
-  let cheapTurns = 0
-  for (let turn = 0; turn < 1010; turn++) {
+  let cheapQuanta = 0
+  for (let quantum = 0; quantum < 1010; quantum++) {
     const [next, reason] = queue.next(200)
-    if (next === cheap) cheapTurns++
-    queue.count(next, reason, next === old ? 100 * MIN_TURN_WORK : MIN_TURN_WORK)
+    if (next === cheap) cheapQuanta++
+    queue.count(next, reason, next === old ? 100 * MIN_QUANTUM_WORK : MIN_QUANTUM_WORK)
   }
-  assert.is(cheapTurns, 1000)
+  assert.is(cheapQuanta, 1000)
 })
 
-test('the work that a response reveals counts towards the half of its turn', async () => {
+test('the work that a response reveals counts towards the half of its quantum', async () => {
   const context = setUp()
   const reasons = { age: 0, debt: 0 }
   const { scheduler } = context
-  const release = withholdTurns(context.budget)
+  const release = withholdQuanta(context.budget)
   for (let count = 0; count < 20; count++) {
-    const contender = Object.assign(new Contender(), { inputWork: MIN_TURN_WORK })
+    const contender = Object.assign(new Contender(), { inputWork: MIN_QUANTUM_WORK })
     const run = () => {
       const reason = contender.reason === 'debt' ? 'debt' : 'age'
       reasons[reason]++
-      scheduler.submitted(contender, MIN_TURN_WORK, MIN_TURN_WORK)
+      scheduler.submitted(contender, MIN_QUANTUM_WORK, MIN_QUANTUM_WORK)
       context.time.after(1, () => {
-        scheduler.charge(contender, (reason === 'age' ? 10 : 1) * MIN_TURN_WORK, MIN_TURN_WORK, reason)
+        scheduler.charge(contender, (reason === 'age' ? 10 : 1) * MIN_QUANTUM_WORK, MIN_QUANTUM_WORK, reason)
         if (scheduler.ask(contender, 1, run) > 0) run()
       })
     }
@@ -187,7 +187,7 @@ test('a small request without debt passes a full window, but a crowd of them ove
   context.scheduler.submitted(new Contender(), SLICE_WORK, SLICE_WORK)
   const isServed = (bytes: number, isNewcomer = false) => askOnce(context, bytes, isNewcomer).length > 0
   assert.equal([isServed(LONG_BYTES), isServed(20_000, true)], [false, false])
-  assert.is(Array.from({ length: 100 }, () => isServed(20_000)).filter(Boolean).length, SLICE_WORK / MIN_TURN_WORK)
+  assert.is(Array.from({ length: 100 }, () => isServed(20_000)).filter(Boolean).length, SLICE_WORK / MIN_QUANTUM_WORK)
 })
 
 test('a light connection never waits, and a newcomer that is taken for heavy waits for no crowd', async () => {
@@ -197,13 +197,13 @@ test('a light connection never waits, and a newcomer that is taken for heavy wai
   for (let count = 0; count < 500; count++) startHeavy(context, 10, 20e6)
   await context.time.run(700)
   assert.ok(light.ask(100, () => assert.unreachable()) > 0)
-  let turnMs = 0
-  const onTurn = () => {
-    turnMs = context.time.now
+  let quantumMs = 0
+  const onQuantum = () => {
+    quantumMs = context.time.now
   }
-  assert.is(context.budget.open().flow.ask(100, onTurn), 0)
+  assert.is(context.budget.open().flow.ask(100, onQuantum), 0)
   await context.time.run(710)
-  assert.ok(turnMs >= 700)
+  assert.ok(quantumMs >= 700)
 })
 
 test('watches that have kept no connection waiting leave no debt', async () => {
@@ -220,17 +220,17 @@ test('watches that have kept no connection waiting leave no debt', async () => {
   await context.time.run(context.time.now + 200)
   const askedMs = context.time.now
   let waitedMs = Number.POSITIVE_INFINITY
-  const onTurn = () => {
+  const onQuantum = () => {
     waitedMs = context.time.now - askedMs
   }
-  if (flow.ask(100, onTurn) > 0) onTurn()
+  if (flow.ask(100, onQuantum) > 0) onQuantum()
   await context.time.run(askedMs + 2000)
   assert.ok(waitedMs < 10, `${waitedMs} ms`)
 })
 
 test('without room, each connection runs a command each second, whatever its debt', async () => {
   const { time, budget } = setUp()
-  withholdTurns(budget)
+  withholdQuanta(budget)
   const counts = [0, 0, 0]
   for (const at of counts.keys()) {
     const { flow } = budget.open()
@@ -248,7 +248,7 @@ test('without room, each connection runs a command each second, whatever its deb
 
 test('requests with a deadline are refused at it, however many wait and however heavy they are', async () => {
   const { time, budget } = setUp()
-  withholdTurns(budget)
+  withholdQuanta(budget)
   budget.scheduler.newcomerWork.set('', 9e6)
   for (let count = 0; count < 1000; count++) {
     const { flow } = budget.open()
@@ -259,9 +259,9 @@ test('requests with a deadline are refused at it, however many wait and however 
   assert.is(budget.scheduler.waiting, 8)
 })
 
-test('the memory of connections that wait for a turn does not hold up the large reply that they wait for', async () => {
+test('the memory of connections that wait for a quantum does not hold up the large reply they wait for', async () => {
   const { time, budget } = setUp()
-  withholdTurns(budget)
+  withholdQuanta(budget)
   const waiter = budget.open()
   waiter.take(budget.limitBytes)
   waiter.flow.ask(LONG_BYTES, () => {})
@@ -289,24 +289,24 @@ test('work in flight that leaves the replica idle does not keep the other connec
   const { flow: stuck } = context.budget.open()
   stuck.ask(LONG_BYTES, () => {})
   stuck.submitted(LONG_BYTES, 1)
-  const turnsMs = startHeavy(context, 10, 0)
+  const quantaMs = startHeavy(context, 10, 0)
   await context.pass(200, { isLagging: false })
-  assert.equal(turnsMs, [])
+  assert.equal(quantaMs, [])
   await context.pass(200, { isLagging: false, idleShare: 1 })
-  assert.ok(turnsMs.length >= 9, `${turnsMs}`)
+  assert.ok(quantaMs.length >= 9, `${quantaMs}`)
 })
 
 test('modest requests do not hide that the work in flight is stalled', async () => {
   const context = setUp()
   context.scheduler.submitted(new Contender(), 1.2 * SLICE_WORK, 1.2 * SLICE_WORK)
-  const turnsMs = startHeavy(context, 10, 0)
+  const quantaMs = startHeavy(context, 10, 0)
   for (let count = 0; count < 40; count++) {
     const { flow } = context.budget.open()
     flow.submitted(10, 1)(10)
     await context.pass(10, { isLagging: false, idleShare: 0.5 })
     assert.ok(flow.ask(30_000, () => {}) > 0)
   }
-  assert.ok(turnsMs.length >= 15, `${turnsMs}`)
+  assert.ok(quantaMs.length >= 15, `${quantaMs}`)
 })
 
 for (const [name, taskMs, connections, expected] of [
@@ -358,35 +358,35 @@ test('after a large reply that took over 50 ms, the next one waits for twice tha
 })
 
 test('after a large reply, waiting connections are accepted for twice the time that the port takes', () => {
-  let [nowMs, turnMs] = [0, 0]
+  let [nowMs, quantumMs] = [0, 0]
   const due: (() => void)[] = []
   const soon = (action: () => void) => void due.push(action)
   const scheduler = new Scheduler({ now: () => nowMs, accepted: () => nowMs, soon, after: () => assert.unreachable() })
   const reader = new Flow(scheduler)
   reader.ask(LONG_BYTES, () => {})
   const charge = reader.submitted(LONG_BYTES, 1)
-  // The response comes in a later iteration than the turn.
+  // The response comes in a later iteration than the quantum.
   for (const action of due.splice(0)) action()
   new Flow(scheduler).ask(LONG_BYTES, () => {
-    turnMs = nowMs
+    quantumMs = nowMs
   })
   charge(7e6)
   // The port encodes the reply as JSON.
   nowMs += 99
   for (nowMs++; due.length > 0; nowMs++) for (const action of due.splice(0)) action()
-  assert.is(turnMs, 300)
+  assert.is(quantumMs, 300)
 })
 
-test('the room in the queue of writes limits the size of a turn, and not its metered work', () => {
+test('the room in the queue of writes limits the size of a quantum, and not its metered work', () => {
   const { scheduler } = setUp()
-  scheduler.room = () => ({ work: 2 * MIN_TURN_WORK, roundTripMs: 0, syncMs: 0 })
+  scheduler.room = () => ({ work: 2 * MIN_QUANTUM_WORK, roundTripMs: 0, syncMs: 0 })
   const [loader, worker] = [new Flow(scheduler), new Flow(scheduler)]
   loader.submitted(300, 1)(10)
   const charge = worker.submitted(300, 1)
   worker.metered(1e6, 1)
   charge(10)
-  const turns = [loader, worker].map((flow) => Math.round(flow.ask(300 * 50, () => {}, 50) / MIN_TURN_WORK))
-  assert.ok(turns[0] === 2 && (turns[1] as number) >= 50, `turns of ${turns} ms`)
+  const quanta = [loader, worker].map((flow) => Math.round(flow.ask(300 * 50, () => {}, 50) / MIN_QUANTUM_WORK))
+  assert.ok(quanta[0] === 2 && (quanta[1] as number) >= 50, `quanta of ${quanta} ms`)
 })
 
 test.run()

@@ -7,10 +7,10 @@ import * as assert from 'uvu/assert'
 import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { type RedisOptions, type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
+import { withholdQuanta } from '../../../support/quanta.ts'
 import { requiring } from '../../../support/requirements.ts'
 import { rejects } from '../../../support/throws.ts'
 import { assertWithin } from '../../../support/time-limits.ts'
-import { withholdTurns } from '../../../support/turns.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
 
@@ -46,10 +46,10 @@ test.after(async () => {
   await Promise.all([...servers, guarded].map((server) => server.close()))
 })
 
-test('a connection that is reset while it is paused is released before its turn', async () => {
+test('a connection that is reset while it is paused is released before its quantum', async () => {
   const { budget } = requestsOf(replicas.replica(0))
   const holdsInput = () => budget.metrics.budgetUsedBytes > 1 << 20
-  const release = withholdTurns(budget)
+  const release = withholdQuanta(budget)
   try {
     const socket = connect((servers[0] as RedisServer).port, '127.0.0.1').on('error', () => {})
     socket.write(Buffer.alloc(6 << 20, 'ping\r\n'))

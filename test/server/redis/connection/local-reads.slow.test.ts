@@ -84,7 +84,7 @@ withReadOnly('a write does not wait for earlier reads, nor for a PING among them
   assert.equal(replies.at(-1), [2, 1])
 })
 
-withReadOnly('a burst of reads after a lull waits for no turn', async ({ site, ask }) => {
+withReadOnly('a burst of reads after a lull waits for no quantum', async ({ site, ask }) => {
   const startMs = site.process.now()
   for (let count = 0; count < 200; count++) await ask('GET k')
   assert.is(site.process.now(), startMs)

@@ -4,9 +4,9 @@ import { SimulatedCrowd } from '../../../flood/simulated/crowd.ts'
 import { withBusySites } from '../../../flood/simulated/flood.ts'
 import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { openAccounts } from '../../../support/accounts.ts'
+import { withholdQuanta } from '../../../support/quanta.ts'
 import { CLOSED } from '../../../support/sites/site-connection.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
-import { withholdTurns } from '../../../support/turns.ts'
 
 const test = suite('long pipelines are slowed down, and not refused')
 
@@ -55,7 +55,7 @@ test('pipelines that contend for one key at two sites are each applied once', ()
     ROOMY,
   ))
 
-const closeWindow = ({ runner }: Site) => withholdTurns(runner.shared.memoryBudget)
+const closeWindow = ({ runner }: Site) => withholdQuanta(runner.shared.memoryBudget)
 
 test('without room, a pipeline runs one command each second, and a light client does not wait', () =>
   withSites(async ({ sites: [site], sleep }) => {

@@ -163,7 +163,7 @@ for (const [what, count, words] of [
   })
 }
 
-test('100 connections with long pipelines take turns, and a small client passes them', async () => {
+test('100 connections with long pipelines wait for quanta, and a small client passes them', async () => {
   const replicas = await Replicas.open({ count: 1 })
   let nowMs = 0
   // Each reading of the clock takes a ms.

@@ -159,7 +159,7 @@ test('a pipeline of slow commands yields to the event loop', async () => {
   store.longestRun = 0
   one.write('lcs a b len\r\n'.repeat(100))
   assert.equal(await one.replies(100), Array(100).fill(':1199'))
-  // Work is estimated, so on any machine a group has room for over 50 of these, and the longest turn for 12.
+  // Work is estimated, so on any machine a group has room for over 50 of these, and the longest quantum for 12.
   assert.ok(store.longestRun > 0 && store.longestRun < 30, `${store.longestRun} commands without yielding`)
 })
 

@@ -134,9 +134,9 @@ async function afterWait(request: string, wait: (socket: Socket) => Promise<unkn
   const { budget } = new FakeRequests(0)
   budget.scheduler.newcomerWork.set('', 1 << 20)
   let waiting: Contender | undefined
-  budget.scheduler.ask = (contender, bytes, onTurn) => {
+  budget.scheduler.ask = (contender, bytes, onQuantum) => {
     contender.input.wait(bytes, performance.now())
-    waiting = Object.assign(contender, { onTurn })
+    waiting = Object.assign(contender, { onQuantum })
     return 0
   }
   let served = 0
@@ -152,13 +152,13 @@ async function afterWait(request: string, wait: (socket: Socket) => Promise<unkn
   socket.write(request.replace('\r\n', '\r\nConnection: close\r\n'))
   await until(() => connection !== undefined, 'the request')
   await wait(socket)
-  waiting?.onTurn?.(1)
+  waiting?.onQuantum?.(1)
   const status = (await response).slice(9, 12)
   await once(server.close(), 'close')
   return [status, served]
 }
 
-test('a request that waits for its turn is refused after 2 s, and never runs after its client has left', async () => {
+test('a request that waits for a quantum is refused after 2 s, and never runs after its client has left', async () => {
   const outcomes = await Promise.all([
     afterWait(GET, (socket) => pause(700, socket.end())),
     afterWait(GET, () => pause(2100)),

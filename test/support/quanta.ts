@@ -7,7 +7,7 @@ const BUSY_WORK = 1 << 30
  * Acts as if heavy connections had filled the replica with their work, until the returned function is called. A heavy
  * connection then runs only one command each second.
  */
-export function withholdTurns({ scheduler }: MemoryBudget): () => void {
+export function withholdQuanta({ scheduler }: MemoryBudget): () => void {
   const [{ room }, crowd] = [scheduler, new Contender()]
   scheduler.room = () => ({ ...room(), work: 0 })
   scheduler.submitted(crowd, BUSY_WORK, BUSY_WORK)
