@@ -14,7 +14,7 @@ import { keysIn, mayRound, randomCommand, randomMix } from './random-commands.ts
 /**
  * Random commands of all types run here and on a real Redis: the replies are the same bytes, the keys are equal
  * afterwards, and the same commands abort a `WATCH`. Each run draws the same commands, so that it fails only because of
- * the change under test. `EPAXOS_SEED=N` draws others.
+ * the change under test. `EPAXOS_SEED=N` draws others. Commands that Redis lacks are left out.
  */
 const test = suite('all types reply like a real Redis')
 
@@ -36,14 +36,24 @@ const PARTLY_FIXED = ['zunionstore', 'zinterstore', 'zdiffstore']
 const sameDefinitions = 'every command in the command table has the arity and the key positions that Redis reports'
 withRedis(sameDefinitions, () => compareDefinitions(program))
 
+/** Returns the names of the commands in the command table that this Redis does not have. */
+async function lackedBy(redis: RealRedis): Promise<string[]> {
+  const names: string[] = []
+  for (const { name } of DEFINITIONS) {
+    if (String(await redis.ask([['command', 'info', name]])) === '*1\r\n$-1\r\n') names.push(name)
+  }
+  return names
+}
+
 async function compareDefinitions(program: string): Promise<void> {
   const redis = await RealRedis.start(program)
   const summary = (reply: unknown) =>
     /:(-?\d+)\r\n[^:]*:(\d+)\r\n:(-?\d+)\r\n:(\d+)/.exec(String(reply))?.slice(1).join(' ')
   try {
     const differences: string[] = []
+    const skipped = [...PARTLY_FIXED, ...(await lackedBy(redis))]
     for (const { name, flags } of DEFINITIONS) {
-      if (flags.includes('internal') || PARTLY_FIXED.includes(name)) continue
+      if (flags.includes('internal') || skipped.includes(name)) continue
       const args = ['command', 'info', name]
       const [ours, theirs] = [summary(new LocalClient().ask(args)), summary(await redis.ask([args]))]
       if (ours !== theirs) differences.push(`${name}: ${ours}, not ${theirs}`)
@@ -59,6 +69,7 @@ async function compare(program: string, version: RespVersion): Promise<void> {
   const random = new Random(2 * seed + version)
   const redis = await RealRedis.start(program)
   try {
+    const lacked = (await lackedBy(redis)).map((name) => name.split('|'))
     const store = new KeyValueStore()
     const both = new Differential(redis, store, version)
     const reader = new LocalClient(store)
@@ -68,6 +79,7 @@ async function compare(program: string, version: RespVersion): Promise<void> {
       const history: string[] = []
       while (history.length < COMMANDS) {
         const command = randomCommand(random, mix)
+        if (lacked.some((words) => words.every((word, at) => word === command[at]))) continue
         if (mayRound(command, (read) => reader.ask(read))) continue
         history.push(command.join(' '))
         const keys = keysIn(command)
