@@ -65,8 +65,8 @@ const OLDER_FORMAT: readonly Mutant[] = [
   ahead('a new command in acl_check_cmd', RUNNER, 'run.calls.format)\n  if (command', 'run.calls.format'),
   unchecked('a new option', {
     file: 'store/commands/strings/strings.ts',
-    from: "    spec: [2, reads(1), 'readonly fast'],\n    help: ['key', 'Returns the length",
-    to: "    spec: [-2, reads(1), 'readonly fast'],\n    help: ['key [FAST]', 'Returns the length",
+    from: "    spec: [2, reads(1), 'readonly fast'],\n    help: ['key', 'Returns the length of a value.'",
+    to: "    spec: [-2, reads(1), 'readonly fast'],\n    help: ['key [FAST]', 'Returns the length of a value.'",
   }),
 ]
 
