@@ -245,9 +245,10 @@ scenario('migration: from format 12 through a final backup, and its rollback', (
   })
 })
 
-/** Returns the entries of a data directory outside `lock/`, and the digest of each file. */
+/** Returns the entries of a data directory, and the digest of each file, without its locks and those of LMDB. */
 function contentsOf(data: string): string[] {
-  const names = readdirSync(data, { recursive: true, encoding: 'utf8' }).filter((name) => !/^lock(\/|$)/.test(name))
+  const isLock = (name: string) => /^lock(\/|$)|\/lock\.mdb$/.test(name)
+  const names = readdirSync(data, { recursive: true, encoding: 'utf8' }).filter((name) => !isLock(name))
   const digestOf = (path: string) =>
     statSync(path).isFile() ? createHash('sha256').update(readFileSync(path)).digest('hex') : ''
   return names.sort().map((name) => `${name} ${digestOf(join(data, name))}`)
