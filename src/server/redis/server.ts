@@ -283,7 +283,7 @@ export class RedisPort implements Port, RedisServer {
     })
     replica.drain.ports.add(this)
     this.#notices.start(this.#address, (peer, hasEnded) => {
-      const clients = this.channels.disconnect('published', hasEnded)
+      const clients = this.channels.disconnect('published', hasEnded ? peer : null)
       if (clients > 0) this.#warn({ peer, clients }, 'disconnected subscribers: messages from a peer may be lost')
     })
   }

@@ -37,11 +37,16 @@ const TURN_MS = 50
 /** The memory limit for waiting messages. Further ones are dropped, and their subscribers disconnected. */
 const MAX_WAITING_BYTES = 32 << 20
 
+/** Stands for this replica as the origin of a message. */
+const OWN = -1
+
 interface Message {
   readonly kind: 'channels' | 'shardChannels'
   readonly channel: Buffer
   readonly payload: Payload
   readonly about: Uint8Array | null
+  /** The id of the member at which it was published, or {@link OWN}. */
+  readonly from: number
   /** The patterns that are left if the delivery was interrupted; otherwise null. */
   patterns: IterableIterator<[string, Set<RedisSession>]> | null
 }
@@ -50,8 +55,8 @@ function bytesOf({ channel, payload, about }: Message): number {
   return 4 * COST_BYTES + channel.length + payload.length + (about?.length ?? 0)
 }
 
-function receives({ isClosing, hasGap, principal }: RedisSession, about: Uint8Array | null): boolean {
-  return !isClosing && !hasGap && (about === null || principal.roles.has(Role.read, about))
+function receives({ isClosing, gaps, principal }: RedisSession, about: Uint8Array | null, from = OWN): boolean {
+  return !isClosing && gaps?.has(from) !== true && (about === null || principal.roles.has(Role.read, about))
 }
 
 type Payload = Buffer | ((session: RedisSession) => Buffer)
@@ -143,15 +148,16 @@ export class Channels {
   /**
    * Disconnects the subscribers that may have missed messages of this source, which is how Redis clients learn of a
    * loss. Returns their number.
-   * @param isGraceful lets the commands in flight finish, for clients that subscribe on a shared connection
+   * @param ended the id of the member whose process has ended, if that is the cause. The commands in flight then
+   *   finish, for clients that subscribe on a shared connection, and only that member's messages are withheld.
    */
-  disconnect(source: 'published' | 'keyspace', isGraceful = false): number {
+  disconnect(source: 'published' | 'keyspace', ended: number | null = null): number {
     let count = 0
     for (const kind of KINDS) {
       for (const [name, sessions] of this.#listeners[kind]) {
         const isPublished = kind === 'shardChannels' || (name !== SWITCHED && !ONLY_KEYSPACE.test(name))
         if (!(source === 'published' ? isPublished : name.startsWith(KEYSPACE_PREFIX))) continue
-        count += isGraceful ? this.#dismiss(sessions) : this.#disconnect(sessions)
+        count += ended === null ? this.#disconnect(sessions) : this.#dismiss(sessions, ended)
       }
     }
     return count
@@ -166,10 +172,10 @@ export class Channels {
   }
 
   /** The subscriptions remain until the connection closes, since they decide the form of some replies. */
-  #dismiss(subscribers: Iterable<RedisSession>): number {
-    const sessions = [...subscribers].filter(({ hasGap }) => !hasGap)
+  #dismiss(subscribers: Iterable<RedisSession>, member: number): number {
+    const sessions = [...subscribers].filter(({ gaps }) => gaps?.has(member) !== true)
     for (const session of sessions) {
-      session.hasGap = true
+      session.gaps = new Set(session.gaps).add(member)
       session.wire.dismiss()
     }
     return sessions.length
@@ -205,10 +211,17 @@ export class Channels {
    * is a function, it is called for each subscriber. Once deliveries have used up the time of this turn, the message is
    * copied and waits, and only the subscribers of the channel itself are counted.
    * @param about the key that the message concerns, by default the channel; null if no permission is required
+   * @param from the id of the member at which it was published, if that is another one
    */
-  publish(kind: Message['kind'], channel: Buffer, payload: Payload, about: Uint8Array | null = channel): number {
+  publish(
+    kind: Message['kind'],
+    channel: Buffer,
+    payload: Payload,
+    about: Uint8Array | null = channel,
+    from = OWN,
+  ): number {
     if (this.#listeners[kind].size + this.#listeners.patterns.size === 0) return 0
-    const given: Message = { kind, channel, payload, about, patterns: null }
+    const given: Message = { kind, channel, payload, about, from, patterns: null }
     if ((this.#spentMs ?? 0) < TURN_MS) {
       const count = this.#deliverTimed(given)
       if (given.patterns === null) return count
@@ -257,10 +270,10 @@ export class Channels {
   }
 
   #deliver(delivery: Message, startMs: number): number {
-    const { kind, channel, payload: message, about } = delivery
+    const { kind, channel } = delivery
     const subscribers = delivery.patterns === null ? this.#listeners[kind].get(channel.toString('latin1')) : []
     const word = kind === 'channels' ? 'message' : 'smessage'
-    let count = this.#push(subscribers, about, message, (out, bytes) => {
+    let count = this.#push(subscribers, delivery, (out, bytes) => {
       out.push(3)
       out.text(word)
       out.bytes(channel)
@@ -271,7 +284,7 @@ export class Channels {
     for (const [pattern, listeners] of delivery.patterns) {
       const own = Buffer.from(pattern, 'latin1')
       if (matches(own, channel)) {
-        count += this.#push(listeners, about, message, (out, bytes) => {
+        count += this.#push(listeners, delivery, (out, bytes) => {
           out.push(4)
           out.text('pmessage')
           out.bytes(own)
@@ -287,12 +300,12 @@ export class Channels {
   }
 
   /** Encodes a message once per RESP version, and sends it to the subscribers. */
-  #push(listeners: Iterable<RedisSession> = [], about: Uint8Array | null, message: Payload, write: Writer): number {
+  #push(listeners: Iterable<RedisSession> = [], { about, from, payload: message }: Message, write: Writer): number {
     const byVersion = new Map<RespVersion, Uint8Array>()
     let count = 0
     // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.
     for (const session of [...listeners]) {
-      if (!receives(session, about)) continue
+      if (!receives(session, about, from)) continue
       let bytes = byVersion.get(session.version)
       if (bytes === undefined) {
         this.#out.version = session.version

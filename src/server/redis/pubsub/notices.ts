@@ -167,7 +167,7 @@ export class Notices {
     const [what, first] = args
     if (what === undefined || first === undefined) return
     const word = what.toString()
-    if (word === 'publish') this.#published(args)
+    if (word === 'publish') this.#published(from, args)
     else if (word === 'here') {
       const member = this.#replica.members().members.find(({ id }) => id === from)
       this.addresses.set(from, atHostOf(first.toString(), member))
@@ -178,10 +178,10 @@ export class Notices {
     } else if (word === 'response') this.#onResponse(from, args)
   }
 
-  #published([, kindName, channel, message]: Args): void {
+  #published(from: number, [, kindName, channel, message]: Args): void {
     const kind = kindOf(kindName)
     if (kind === null || kind === 'patterns' || channel === undefined || message === undefined) return
-    this.#channels.publish(kind, channel, message)
+    this.#channels.publish(kind, channel, message, channel, from)
   }
 
   #onQuery([, id = '', ...words]: readonly string[]): void {
