@@ -19,6 +19,8 @@ export class Contender {
   onQuantum: ((work: number) => void) | null = null
   /** Since when it waits, in ms. */
   sinceMs = 0
+  /** When it last had a quantum, in ms. */
+  quantumMs = Number.NEGATIVE_INFINITY
   readonly input: InputAge = new InputAge()
   /** Whether its port refuses input that is late. */
   hasDeadline = false

@@ -105,9 +105,9 @@ export class Scheduler {
     if (contender.onQuantum !== null) this.#queue.remove(contender, this.#clock.now())
   }
 
-  /** Whether the oldest input of a connection must be refused. */
-  isLate({ hasDeadline, input }: Contender, nowMs: number = this.#clock.now()): boolean {
-    return hasDeadline && input.oldestMs(nowMs) > MAX_DEFERRED_MS
+  /** Whether the oldest input of a connection must be refused. That of a connection that is being served is not. */
+  isLate({ hasDeadline, input, quantumMs }: Contender, nowMs: number = this.#clock.now()): boolean {
+    return hasDeadline && Math.min(input.oldestMs(nowMs), nowMs - quantumMs) > MAX_DEFERRED_MS
   }
 
   /** Counts the predicted work of a request. `heavyWork` is the same, or 0 if the connection is light. */
@@ -172,6 +172,7 @@ export class Scheduler {
   #spend(contender: Contender, reason: Reason | null, work: number): number {
     const spentWork = Math.min(contender.inputWork, Math.max(work, contender.extraWork))
     this.#spentWork += spentWork
+    contender.quantumMs = this.#clock.now()
     this.#queue.chargeQuantum(contender, reason, spentWork)
     this.#acceptDebt.incur()
     if (this.#spentWork >= SLICE_WORK) this.#schedule()
