@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { availableMemory } from '../../../consensus/system/memory.ts'
 import { localKeys } from '../../../store/requests.ts'
 import { REDIS_VERSION } from '../../../store/scripting/lua/prelude.ts'
@@ -5,6 +6,9 @@ import type { Port } from '../planning/call.ts'
 import type { CommandTotals } from '../state/statistics.ts'
 
 type Section = Readonly<Record<string, string | number>>
+
+/** Nchan tells servers apart by this. */
+const RUN_ID = randomBytes(20).toString('hex')
 
 /** The sections that reveal nothing about other users' keys and clients. */
 const FOR_ALL = ['server', 'persistence', 'replication', 'cluster']
@@ -47,6 +51,7 @@ const SECTIONS: Readonly<Record<string, (port: Port) => Section>> = {
       // Redisson derives the size of `long` in Lua's `struct` from this. Ours is that of Linux on every platform.
       os: 'Linux',
       process_id: process.pid,
+      run_id: RUN_ID,
       tcp_port: port,
       server_time_usec: runtime.wall() * 1000,
       uptime_in_seconds: seconds,
