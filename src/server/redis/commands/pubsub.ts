@@ -132,11 +132,17 @@ function confirm(out: RespWriter, word: string, name: string | null, count: numb
 function publish(call: RedisCall, kind: 'channels' | 'shardChannels'): Plan {
   const [channel, message] = [call.bytes(1), call.bytes(2)]
   checkMessage(channel, message, call.session.principal.roles)
-  return replying((out) => {
-    const count = call.port.publish(kind, channel, message)
+  let receivers: number | null | undefined
+  const send = (): number | null => {
+    if (receivers === undefined) receivers = call.port.publish(kind, channel, message)
+    return receivers
+  }
+  const plan = replying((out) => {
+    const count = send()
     if (count === null) out.error('LOADING the replica is shutting down')
     else out.integer(count)
   })
+  return call.isQueued ? { ...plan, publish: send } : plan
 }
 
 /** Throws a `ReplyError` if a user with these roles cannot publish the message. */

@@ -12,7 +12,7 @@ import { container, define } from '../planning/table.ts'
 import { failed, RedisError } from '../resp/errors.ts'
 import { lua } from '../scripting/lua.ts'
 import type { CachedScript } from '../scripting/script-cache.ts'
-import { countReceivers, type ScriptMessage, takeMessages } from '../scripting/script-messages.ts'
+import { countReceivers, takeMessages } from '../scripting/script-messages.ts'
 
 const INPUT = 'numkeys [key …] [arg …]'
 
@@ -98,6 +98,13 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
     slots: slotsOf(call, count),
     receivers: call.port.channels.isEmpty ? EMPTY : receiversFor(call, script, count),
   })
+  let isPublished = false
+  /** Sends the messages in the value of the result, once. Returns the reply that follows them. */
+  const publish = (value: Uint8Array): Uint8Array => {
+    const isFirst = !isPublished
+    isPublished = true
+    return takeMessages(value, ({ kind, channel, message }) => isFirst && call.port.publish(kind, channel, message))
+  }
   return {
     operations: [scope === 'everything' ? wideScript(operation) : operation],
     scripts: [{ input, scopes }],
@@ -110,8 +117,10 @@ function evaluate(call: RedisCall, find: (call: RedisCall) => CachedScript, isRe
     textOf: (other) => (name.equals(other) ? script.text : undefined),
     reply(out, [result]) {
       if (result?.outcome !== ResultOutcome.done) return out.error(failed(result?.outcome ?? ResultOutcome.invalid))
-      const send = ({ kind, channel, message }: ScriptMessage) => void call.port.publish(kind, channel, message)
-      out.append(takeMessages(result.value, send))
+      out.append(publish(result.value))
+    },
+    publish([result]) {
+      if (result?.outcome === ResultOutcome.done) publish(result.value)
     },
   }
 }

@@ -139,6 +139,13 @@ function exec(call: RedisCall): Plan | null {
       out.array(plans.length)
       applied = results
     },
+    publish(results) {
+      let at = 0
+      for (const plan of plans) {
+        plan.publish?.(results.slice(at, at + plan.operations.length))
+        at += plan.operations.length
+      }
+    },
     *rest(out, observer) {
       if (applied === null) return
       let at = 0

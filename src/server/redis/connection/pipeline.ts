@@ -232,7 +232,7 @@ export class Pipeline {
       this.#unsettled++
       whenSettled(response, (late) => this.#onSettled(flight, late))
     }
-    if (this.#signal.aborted) return this.#listener.guard(() => this.#undelivered.putBackIfEnded())
+    if (this.#signal.aborted) return this.#settleUnreplied(flight)
     if (response?.outcome === 'refused' && response.code === ErrorCode.busy && flight.group.writes) {
       flight.isRetried = this.retries.refused(flight.group)
     } else if (response?.outcome === 'refused' && response.code === ErrorCode.notReady) {
@@ -255,9 +255,18 @@ export class Pipeline {
 
   #onSettled(flight: Flight, response: GroupResponse): void {
     flight.late = retained(response)
-    this.#listener.guard(() => this.#undelivered.putBackIfEnded())
+    // The messages of a flight that still awaits its turn to reply must not overtake those of earlier ones.
+    if (!this.#flights.includes(flight)) this.#settleUnreplied(flight)
     if (response.outcome === 'unknown' && response.isSettled !== true) this.#listener.lostOrder()
     else this.#unsettled--
+  }
+
+  /** Handles a response to a flight that has left the pipeline, and whose results no client gets. */
+  #settleUnreplied(flight: Flight): void {
+    this.#listener.guard(() => {
+      flight.publish()
+      this.#undelivered.putBackIfEnded()
+    })
   }
 
   /** Call this before the replies of the {@link first} flight are written. No group may be added until {@link end}. */
@@ -272,7 +281,7 @@ export class Pipeline {
     this.#count(flight, -1)
     if (response?.outcome === 'unknown') {
       this.#undelivered.add(flight)
-      this.#undelivered.putBackIfEnded()
+      this.#settleUnreplied(flight)
     }
     if (followUp !== null) this.#followUp(flight, followUp)
     else {
@@ -308,7 +317,10 @@ export class Pipeline {
     }
   }
 
-  /** No further reply will be sent: stops resending, and puts back what the outstanding pops remove. Idempotent. */
+  /**
+   * No further reply will be sent: stops resending, puts back what the outstanding pops remove, and sends the messages
+   * of the outstanding writes. Idempotent.
+   */
   abort(): void {
     this.#signal.aborted = true
     this.retries.cancel()
@@ -317,6 +329,7 @@ export class Pipeline {
     for (const flight of this.#flights.splice(0)) {
       this.#count(flight, -1)
       this.#undelivered.add(flight)
+      flight.publish()
     }
     this.#undelivered.putBackIfEnded()
   }

@@ -43,6 +43,9 @@ const LAST_RETRY = 3
 
 const NONE: readonly CommandResult[] = []
 
+/** With these outcomes, a script has had no effect, and neither has its transaction. */
+const NOT_RUN: readonly number[] = [ResultOutcome.undeclared, ResultOutcome.unknownScript, ResultOutcome.noTime]
+
 /** The plans of a group that have no reply yet. They must run before any later command. */
 export interface FollowUp {
   readonly plans: readonly Plan[]
@@ -210,12 +213,28 @@ export class PlanGroup {
 
   /** The client never gets these results of the group: puts back what its pops have removed. */
   putBack(groupResults: Uint8Array, putBacks: PutBacks): void {
+    for (const [plan, { status, result }] of this.#withResults(groupResults)) {
+      if (plan.isPop && status === Status.applied) putBacks.add(commandOf(plan) as Uint8Array, result)
+    }
+  }
+
+  /** The client does not get all these results of the group: sends the remaining messages of its executed writes. */
+  publish(groupResults: Uint8Array): void {
+    if (!this.writes) return
+    for (const [plan, { status, result }] of this.#withResults(groupResults)) {
+      if (plan.publish === undefined || plan.reads || (status !== Status.applied && status !== Status.kept)) continue
+      const { outcome, results } = resultsOf(plan, result)
+      if (outcome === ResultOutcome.done && !NOT_RUN.includes(result[0] as number)) plan.publish(results)
+    }
+  }
+
+  /** Yields each plan that has a store command, with a reader that is at its result. */
+  *#withResults(groupResults: Uint8Array): Iterable<readonly [Plan, ResultReader]> {
     const results = new ResultReader(groupResults)
     for (const plan of this.plans) {
-      const command = commandOf(plan)
-      if (command === undefined) continue
+      if (commandOf(plan) === undefined) continue
       advance(results, plan)
-      if (plan.isPop && results.status === Status.applied) putBacks.add(command, results.result)
+      yield [plan, results]
     }
   }
 
@@ -397,15 +416,23 @@ export function write(plan: Plan, result: Uint8Array, out: RespWriter, profile?:
     fail(plan, NO_TIME, out)
     return null
   }
-  const { outcome, results } = isOne
-    ? { outcome: ResultOutcome.done, results: [readResult(result)] }
-    : readTransactionResult(result)
+  const { outcome, results } = resultsOf(plan, result)
   const next = outcome === ResultOutcome.done ? (plan.more?.(result, results) ?? null) : null
   if (next !== null) return next
   if (outcome === ResultOutcome.done) replyOf(plan, results, out, result)
   else if (outcome === ResultOutcome.unmet && plan.unmet !== undefined) plan.unmet(out)
   else fail(plan, failed(outcome), out)
   return null
+}
+
+/** Decodes the result of a plan's store command into one result for each operation. */
+function resultsOf(
+  { command }: Plan,
+  result: Uint8Array,
+): { outcome: ResultOutcome; results: readonly CommandResult[] } {
+  return command === undefined
+    ? { outcome: ResultOutcome.done, results: [readResult(result)] }
+    : readTransactionResult(result)
 }
 
 function fail(plan: Plan, message: string, out: RespWriter): void {

@@ -9,7 +9,8 @@ import type { Args } from '../resp/parser.ts'
 
 /**
  * The store operations of a Redis command, and how to write its reply. Plans are made, and their replies written, in
- * the order in which commands arrive. Side effects outside the store happen when the reply is written.
+ * the order in which commands arrive. Side effects outside the store happen when the reply is written; see also
+ * {@link Plan.publish}.
  */
 export interface Plan {
   /** The store commands (store/encoding/commands.ts), applied atomically; empty if the port can reply by itself. */
@@ -71,6 +72,11 @@ export interface Plan {
    * @param result the encoded result, if there is exactly one operation
    */
   reply(out: RespWriter, results: readonly CommandResult[], result: Uint8Array): void
+  /**
+   * Sends the pub/sub messages that {@link reply} and {@link rest} would send for these results, and has no other
+   * effect. It stands in for them if the reply is not written, or only in part. No message is sent twice.
+   */
+  publish?(results: readonly CommandResult[]): void
   /** Continues the reply, yielding after each part that {@link isLong}. */
   rest?(out: RespWriter, observer?: TransactionObserver): Iterable<void>
 }
