@@ -3,6 +3,8 @@ import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { fromLatin1 } from '../../src/core/base/bytes.ts'
 import { OWN_CLUSTER_VERSION } from '../../src/core/protocol/cluster-version.ts'
 import { KeyValueStore } from '../../src/embedded/key-value-store.ts'
+import { LATEST_FORMAT } from '../../src/store/base/format.ts'
+import { UniqueTimes } from '../../src/store/base/unique-times.ts'
 import { Arguments, ReplyError } from '../../src/store/commands/handler/arguments.ts'
 import { type CommandDefinition, takes } from '../../src/store/commands/handler/definition.ts'
 import { Seeds, stampCommand } from '../../src/store/commands/operations.ts'
@@ -112,7 +114,11 @@ export class Fixture {
 
   /** The seed is fixed, so that a call does not depend on those that were encoded before it. */
   #stamped(command: Uint8Array): Uint8Array {
-    stampCommand(command, 0, command.length, () => NOW_MS, new Seeds(1, 2))
+    stampCommand(command, 0, command.length, () => NOW_MS, {
+      seeds: new Seeds(1, 2),
+      times: new UniqueTimes(),
+      format: LATEST_FORMAT,
+    })
     return command
   }
 }

@@ -15,6 +15,7 @@ type LocalKeys = Pick<
   | 'resultBytes'
   | 'sizeOf'
   | 'texts'
+  | 'times'
   | 'typeOf'
   | 'undeliveredOf'
   | 'unnamedKeys'

@@ -18,7 +18,7 @@ const EXEMPT = new RegExp(
     '^(sessions|(session-|incremental-)?snapshot).ts \\w+_PER_STEP',
     ' (POOL_BYTES|MIN_PINNED_BYTES|LAGGING_SNAPSHOT_BYTES|SMALL_CHUNK_BYTES|SPARE_SLOTS|FIRST_CAPACITY)$',
     // One replica uses these for its own clients. If they affect a write, the write carries the outcome.
-    '^(script-scopes|listeners).ts ',
+    '^(script-scopes|listeners|unique-times).ts ',
     '^key-queries.ts PAGE_BYTES',
     '^notices.ts (?!MAX_NOTICE_PAYLOAD_BYTES)',
     ' (COMMAND_LIMITS|MAX_COUNTED_KEYS|MAX_HASHED_SNAPSHOT_BYTES)\\b',

@@ -160,5 +160,6 @@ function keyspaceWithoutState(keyspace: KeyspaceSupport): KeyspaceSupport {
     describe: keyspace.describe.bind(keyspace),
     footprintOfKey: keyspace.footprintOfKey.bind(keyspace),
     adoptBackup: refuse,
+    setRow: (row, members) => keyspace.setRow?.(row, members),
   }
 }

@@ -260,6 +260,8 @@ export interface KeyspaceSupport {
    * change the state, in the same way on every member, or throw to refuse the restore.
    */
   adoptBackup(cluster: string, source: string): void
+  /** Called at the start of each epoch with the row of this replica. It may affect only `Timestamps.stamp`. */
+  setRow?(row: number, members: number): void
 }
 
 export interface CommandDescription {

@@ -3,7 +3,7 @@
  * the behavior of the key-value store's commands, including scripts. A binary supports clusters from
  * {@link OLDEST_MEMBER_FORMAT} up to this version (`docs/internals/formats.md`).
  */
-export const FORMAT_VERSION = 15
+export const FORMAT_VERSION = 16
 
 /** The oldest format version in which this binary can be a member: that of the previous release. */
 export const OLDEST_MEMBER_FORMAT = 15

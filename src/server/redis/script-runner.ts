@@ -163,10 +163,10 @@ const PORT_COMMANDS: ReadonlyMap<string, PortCommand> = new Map(
       },
     },
     time: {
-      run({ calls: { nowMs } }) {
+      run({ calls: { nowUs } }) {
         out.array(2)
-        out.text(String(Math.floor(nowMs / 1000)))
-        out.text(String((nowMs % 1000) * 1000))
+        out.text(String(Math.floor(nowUs / 1e6)))
+        out.text(String(nowUs % 1e6))
       },
     },
     publish: publishing('channels'),

@@ -7,11 +7,13 @@ import { FORMAT_VERSION } from '../../core/protocol/cluster-version.ts'
  */
 export interface Format {
   readonly number: number
+  /** The stamp of a script includes the microseconds that `TIME` returns in it. */
+  readonly stampsMicroseconds: boolean
 }
 
 /** Never change what this returns for a frozen format. */
 export function formatOf(number: number): Format {
-  return { number }
+  return { number, stampsMicroseconds: number >= 16 }
 }
 
 /** It accepts every command of an earlier format, so it serves code that only parses commands. */

@@ -1,9 +1,10 @@
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
-import { equalBytes, latin1, readU16, readU32, writeU32, writeU64 } from '../../core/base/bytes.ts'
+import { equalBytes, latin1, readU16, readU32, writeU16, writeU32, writeU64 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { FootprintBuilder } from '../../core/engine/footprint.ts'
 import { type Format, LATEST_FORMAT } from '../base/format.ts'
 import { executing } from '../base/profiler.ts'
+import type { UniqueTimes } from '../base/unique-times.ts'
 import { type Item, type ItemRange, ResultOutcome, writeOutcome } from '../encoding/command-results.ts'
 import {
   ABSENT,
@@ -30,7 +31,7 @@ import {
 } from '../encoding/commands.ts'
 import { declareKey } from '../encoding/namespaces.ts'
 import { isReserved, RESERVED_PREFIXES, reservedPrefixOf } from '../encoding/reserved-keys.ts'
-import { declaredKeys, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'
+import { declaredKeys, MICROSECONDS_AT, readScript, type SentScript, TextForm } from '../encoding/script-command.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { isString, stringLength, stringOf } from '../keyspace/paged-string.ts'
 import { isUserName, readGivenUser } from '../users/users.ts'
@@ -350,6 +351,13 @@ export class Seeds {
   }
 }
 
+/** What a store writes into the commands that it stamps, apart from the agreed time. */
+interface StampSources {
+  readonly seeds: Seeds
+  readonly times: UniqueTimes
+  readonly format: Format
+}
+
 /**
  * Writes the time into the timed items of the command `bytes[start, end)`, and a seed into those that need one. Throws
  * an `EpaxosError` with code `clock` if an item needs the agreed time and it is unknown.
@@ -359,14 +367,14 @@ export function stampCommand(
   start: number,
   end: number,
   now: () => number | null,
-  seeds: Seeds,
+  sources: StampSources,
 ): void {
   const outerCode = bytes[start] as number
   if (isTimed(outerCode))
-    stampItem(bytes, outerCode, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), now(), seeds)
+    stampItem(bytes, outerCode, start + ITEM_HEADER_BYTES + readU16(bytes, start + 2), now(), sources)
   if (!isList(outerCode)) return
   for (const { code, keyEnd } of itemsOf(bytes, start, end)) {
-    if (isTimed(code)) stampItem(bytes, code, keyEnd, now(), seeds, true)
+    if (isTimed(code)) stampItem(bytes, code, keyEnd, now(), sources, true)
   }
 }
 
@@ -376,7 +384,7 @@ function stampItem(
   code: number,
   at: number,
   nowMs: number | null,
-  seeds: Seeds,
+  { seeds, times, format }: StampSources,
   isInList = false,
 ): void {
   if (isSeeded(code)) seeds.write(bytes, at + TIME_BYTES)
@@ -384,7 +392,10 @@ function stampItem(
     const why = 'agreed time is unknown on this replica: check the clocks of all replicas for skew'
     throw new EpaxosError(ErrorCode.clock, why)
   }
-  writeU64(bytes, at, nowMs ?? 0)
+  times.agreedMs = nowMs ?? 0
+  writeU64(bytes, at, times.agreedMs)
+  if (code === Code.script && nowMs !== null && format.stampsMicroseconds)
+    writeU16(bytes, at + MICROSECONDS_AT, times.next(nowMs) - 1000 * nowMs)
 }
 
 /**

@@ -1,4 +1,4 @@
-import { readU16, readU32, readU64, writeU16, writeU32 } from '../../core/base/bytes.ts'
+import { readU16, readU32, writeU16, writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isSameHash, type KeyHash } from '../../core/engine/footprint.ts'
 import { Code, EMPTY, ITEM_HEADER_BYTES, MAX_KEY_BYTES, MAX_VALUE_BYTES, SEED_BYTES, TIME_BYTES } from './commands.ts'
@@ -8,14 +8,16 @@ import type { SlotRange } from './hash-slots.ts'
 import { type Roles, readRoles } from './roles.ts'
 
 /**
- * The payload of a script, little-endian: the time and a seed for its commands, both filled in by the receiving
- * replica; `u8 flags, u8 database, u16 number of keys, u32 Lua seed, u32 text length`; the text; and the keys and
- * the arguments (each `u32 length`, bytes). The flags `namespaces`, `limited`, `slots` and `receivers` each add one
- * extra argument before the others, in this order: the namespaces ({@link encodeNamespaces}), the user's roles, `u16
- * first hash slot, u16 last`, and {@link Script.receivers}. The high bits of the database byte hold {@link TextForm}.
+ * The payload of a script, little-endian: `u48 time in ms, u16 microseconds after it` and a seed for its commands,
+ * all filled in by the receiving replica; `u8 flags, u8 database, u16 number of keys, u32 Lua seed, u32 text length`;
+ * the text; and the keys and the arguments (each `u32 length`, bytes). The flags `namespaces`, `limited`, `slots` and
+ * `receivers` each add one extra argument before the others, in this order: the namespaces ({@link encodeNamespaces}),
+ * the user's roles, `u16 first hash slot, u16 last`, and {@link Script.receivers}. The high bits of the database byte
+ * hold {@link TextForm}.
  */
 const FLAGS_AT = TIME_BYTES + SEED_BYTES
 const TEXT_START = FLAGS_AT + 12
+export const MICROSECONDS_AT = 6
 
 const Flag = { everything: 1, readOnly: 2, version3: 4, limited: 8, namespaces: 16, slots: 32, receivers: 64 } as const
 
@@ -67,6 +69,8 @@ export interface Script {
 export interface SentScript extends Script {
   /** The time in ms since 1970; null if the receiving replica did not know the agreed time. */
   readonly nowMs: number | null
+  /** What `TIME` adds to that, in µs; it may exceed a millisecond. It is 0 if the script was stamped in format 15. */
+  readonly microseconds: number
   /** A seed that is unique to this command whatever the client sends. */
   readonly ownSeed: readonly [number, number]
   /** The script may access any key, so it interferes with all commands. */
@@ -256,7 +260,8 @@ export function readScript(bytes: Uint8Array, start: number, end: number): SentS
     seed: readU32(bytes, start + FLAGS_AT + 4),
     version: (flags & Flag.version3) === 0 ? 2 : 3,
     isReadOnly: (flags & Flag.readOnly) !== 0,
-    nowMs: readU64(bytes, start) || null,
+    nowMs: readU32(bytes, start) + 2 ** 32 * readU16(bytes, start + 4) || null,
+    microseconds: readU16(bytes, start + MICROSECONDS_AT),
     ownSeed: [readU32(bytes, start + TIME_BYTES), readU32(bytes, start + TIME_BYTES + 4)],
     isWide: (flags & Flag.everything) !== 0,
     roles,

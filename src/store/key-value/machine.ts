@@ -24,6 +24,7 @@ import { hex } from '../../core/base/chunks.ts'
 import type { FootprintBuilder } from '../../core/engine/footprint.ts'
 import { type Format, formatOf, LATEST_FORMAT } from '../base/format.ts'
 import { Profiler } from '../base/profiler.ts'
+import { UniqueTimes } from '../base/unique-times.ts'
 import { definitionAt } from '../commands/decoding.ts'
 import { isUnchanged } from '../commands/keys/ttl-operations.ts'
 import { checkCommand, Seeds, stampCommand } from '../commands/operations.ts'
@@ -92,11 +93,14 @@ export class KeyValueMachine implements StateMachine {
   skippedKeys = 0
   /** @internal The format of the cluster. */
   format: Format = LATEST_FORMAT
+  /** @internal */
+  readonly seeds: Seeds
+  /** @internal */
+  readonly times: UniqueTimes = new UniqueTimes()
   readonly #makeKeyspace: () => Keyspace
   readonly #state: StoreState
   readonly #applier: Applier
   readonly #scripts: ScriptRunner | null
-  readonly #seeds: Seeds
 
   /**
    * @param makeKeyspace creates an empty keyspace; tests pass one that records accesses
@@ -130,7 +134,7 @@ export class KeyValueMachine implements StateMachine {
       },
     }
     this.#applier = new Applier(this.#state, scripts, this.calls, this.profiler)
-    this.#seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
+    this.seeds = new Seeds(random() * 2 ** 32, random() * 2 ** 32)
     this.hashing = keyspace
     this.maintenance = new KeyspaceMaintenance([keyspace, reserved])
     this.queries = new KeyQueries(keyspace, this.profiler)
@@ -264,7 +268,12 @@ export class KeyValueMachine implements StateMachine {
   /** @internal */
   stamp(bytes: Uint8Array, start: number, end: number, now: () => number | null): void {
     if (isCall(bytes, start, end)) writeTime(bytes, start, now() ?? 0)
-    else stampCommand(bytes, start, end, now, this.#seeds)
+    else stampCommand(bytes, start, end, now, this)
+  }
+
+  /** @internal */
+  setRow(row: number, members: number): void {
+    this.times.setRow(row, members)
   }
 
   /** Applies a command within `result.allowance`. A command that would exceed it changes nothing. */

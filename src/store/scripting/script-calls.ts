@@ -48,11 +48,11 @@ export class ScriptCalls {
     this.#script = script
   }
 
-  /** The time of the script in ms since 1970. Throws a {@link ScriptRefused} if it has none. */
-  get nowMs(): number {
-    const { nowMs } = this.#script
+  /** The time of the script in µs since 1970. Throws a {@link ScriptRefused} if it has none. */
+  get nowUs(): number {
+    const { nowMs, microseconds } = this.#script
     if (nowMs === null) throw new ScriptRefused(ResultOutcome.noTime)
-    return nowMs
+    return 1000 * nowMs + microseconds
   }
 
   /**

@@ -5,6 +5,7 @@ import { timeOfStat } from '../../../store/encoding/command-results.ts'
 import { statCommand } from '../../../store/encoding/commands.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { EVERYTHING, Role } from '../../../store/encoding/roles.ts'
+import { localKeys } from '../../../store/requests.ts'
 import { infoOf } from '../admin/info.ts'
 import { type CommandGroup, REPORTED_FLAGS, type RedisCall, type RedisCommand } from '../planning/call.ts'
 import { alone, OK, type Plan, reading, refused, replying } from '../planning/plan.ts'
@@ -103,13 +104,14 @@ function resetStatistics({ port }: RedisCall): Plan {
 }
 
 /** Replies with the agreed time, which the result of every stat command includes. */
-function time({ session }: RedisCall): Plan {
+function time({ session, port }: RedisCall): Plan {
   // Use a key that the client may read; it need not exist.
   const key = session.principal.roles.grants[0]?.prefix ?? EVERYTHING
   return reading([statCommand(key.length === 0 ? 'time' : key)], (out, [result]) => {
     const ms = result === undefined ? null : timeOfStat(result)
     if (ms === null) return out.error(NO_TIME)
-    out.texts([String(Math.floor(ms / 1000)), String((ms % 1000) * 1000)])
+    const us = localKeys(port.replica)?.times.next(ms) ?? 1000 * ms
+    out.texts([String(Math.floor(us / 1e6)), String(us % 1e6)])
   })
 }
 

@@ -1,0 +1,33 @@
+/** The most that a time may be ahead of the agreed time, in ms. In µs, that must fit into 16 bits. */
+const MAX_AHEAD_MS = 40
+
+/**
+ * Draws the times that `TIME` returns at one replica, in µs since 1970. The agreed time has only milliseconds, but
+ * applications name their requests by `TIME`. So each time is later than the one before, and equals the row of the
+ * replica modulo the number of members, which no other member of the epoch does.
+ *
+ * Times can repeat only if they get {@link MAX_AHEAD_MS} ahead, because they are drawn too fast or the agreed time has
+ * stepped back. They then restart from the agreed time, so that no command ever waits for one.
+ */
+export class UniqueTimes {
+  /** The agreed time at which the replica has last stamped a command, in ms; 0 if it was unknown. */
+  agreedMs = 0
+  #row = 0
+  #members = 1
+  #lastUs = 0
+
+  setRow(row: number, members: number): void {
+    this.#row = row
+    this.#members = members
+  }
+
+  /** Returns the next time for a command that was stamped at `stampMs`. It is not earlier than that. */
+  next(stampMs: number): number {
+    const nowMs = Math.max(stampMs, this.agreedMs)
+    const isAhead = this.#lastUs >= 1000 * (nowMs + MAX_AHEAD_MS)
+    const minUs = isAhead ? 1000 * nowMs : Math.max(1000 * stampMs, this.#lastUs + 1)
+    const members = this.#members
+    this.#lastUs = minUs + ((this.#row + members - (minUs % members)) % members)
+    return this.#lastUs
+  }
+}
