@@ -326,11 +326,13 @@ export class Pipeline {
     this.retries.cancel()
     this.#account.flow.cancel()
     this.#closeStream()
-    for (const flight of this.#flights.splice(0)) {
+    const flights = this.#flights.splice(0)
+    for (const flight of flights) {
       this.#count(flight, -1)
       this.#undelivered.add(flight)
-      flight.publish()
     }
+    // The cause of the abort may be a result that cannot be decoded.
+    for (const flight of flights) this.#listener.guard(() => flight.publish())
     this.#undelivered.putBackIfEnded()
   }
 

@@ -3,7 +3,7 @@ import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
-import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
+import { type Respond, requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
@@ -124,6 +124,19 @@ test('an unexpected error closes its own connection, and no other', async () => 
   assert.is(logged.length, 1)
   assert.is(await two.ask('get a'), '$-1')
   await other.close()
+})
+
+test('undecodable results of a write close its connection, and throw nothing at the replica', async () => {
+  const [requests, one] = [requestsOf(replicas.replica(0)), client()]
+  const { submit } = requests
+  const respond = await new Promise<Respond>((resolve) => {
+    requests.submit = (_, respond) => resolve(respond)
+    one.write('set a 1\r\n')
+  })
+  requests.submit = submit
+  respond({ outcome: 'done', results: new Uint8Array(3) })
+  await until(() => one.isClosed, 'the end of the connection')
+  assert.match(one.received, /^-ERR internal/)
 })
 
 test('the memory per client is limited, even for many small items', async () => {
