@@ -10,8 +10,15 @@ export const CLOSED = new Failure('UNKNOWN the connection was closed')
 /** Node reads this much from a socket at a time. */
 const CHUNK_BYTES = 64 << 10
 
+/** The start of a pub/sub message. */
+const MESSAGE = /^[*>]3\r\n\$7\r\nmessage\r\n/
+
+const payloadOf = (message: string) => (decode(`*${message.slice(1)}`, 0) as string[])[2] as string
+
 /** A RESP2 connection without delay to a Redis port in virtual time. Calls may overlap. Strings are Latin-1. */
 export class SiteConnection {
+  /** The payloads of the pub/sub messages that have arrived, also as RESP3 pushes. */
+  readonly messages: string[] = []
   readonly #socket: Duplex
   readonly #process: SimulatedProcess
   readonly #pending: ((reply: Reply) => void)[] = []
@@ -75,7 +82,8 @@ export class SiteConnection {
     const text = this.#received + bytes.toString('latin1')
     let [at, count] = [0, 0]
     for (let end = endOf(text, at); !Number.isNaN(end); at = end, end = endOf(text, at)) {
-      this.#pending[count++]?.(decode(text, at))
+      if (MESSAGE.test(text.slice(at, at + 20))) this.messages.push(payloadOf(text.slice(at, end)))
+      else this.#pending[count++]?.(decode(text, at))
     }
     this.#pending.splice(0, count)
     this.#received = text.slice(at)

@@ -23,7 +23,8 @@ test('the commands in flight of a subscriber get their replies before its connec
   for (const id of [0, 1]) for (const proxy of [replicas.proxy(id, 2), replicas.proxy(2, id)]) proxy.reopen()
   await replicas.start(2)
   await until(() => idle.isClosed, 'the idle subscriber is disconnected')
-  assert.is(await ports.client(0).ask('publish news late'), ':0')
+  assert.is(await ports.client(0).ask('publish news late'), ':1')
+  assert.equal(await client.replies(1, true), ['>3 $7 message $4 news $4 late'])
   client.write('incr count\r\nexec\r\n')
   assert.equal(await client.replies(2, true), ['+QUEUED', '*1 :1'])
   await until(() => client.isClosed, 'the other subscriber is disconnected')
@@ -61,6 +62,21 @@ for (const hasEnded of [true, false]) {
       assert.not(client.isOpen)
     }))
 }
+
+test('until it is closed, a busy subscriber misses only the messages of the member that has restarted', () =>
+  withSubscriber(async (client, lose, { sites, sleep }) => {
+    const publish = (when: string) => sites.map((site, id) => site.redis().call('publish', 'news', `${when} ${id}`))
+    await client.call('multi')
+    publish('before')
+    await sleep(200)
+    lose(true)
+    publish('after')
+    await sleep(200)
+    assert.equal(client.messages, ['before 0', 'before 1', 'before 2', 'after 0', 'after 1'])
+    await client.call('exec')
+    await sleep(1)
+    assert.not(client.isOpen)
+  }))
 
 test('a client that is never between requests is closed in time, and no write is applied without its reply', () =>
   withSubscriber(async (client, lose, { sites, sleep }) => {
