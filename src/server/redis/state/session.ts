@@ -63,7 +63,7 @@ export class RedisSession {
   isWorker = false
   /** The replica drains, so the next blocking command closes the connection instead of running. */
   isDismissed = false
-  /** The members from which the client may have missed a message. It gets no further one, and is closed soon. */
+  /** The members whose messages the client may have missed. It gets no more of theirs, and is closed soon. */
   gaps: Set<number> | null = null
   /** Unblocks the client; null unless it is in a blocking command. */
   endWait: ((why: Woken) => void) | null = null
