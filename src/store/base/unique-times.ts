@@ -10,7 +10,7 @@ const MAX_AHEAD_MS = 40
  * stepped back. They then restart from the agreed time, so that no command ever waits for one.
  */
 export class UniqueTimes {
-  /** The agreed time at which the replica has last stamped a command, in ms; 0 if it was unknown. */
+  /** The agreed time at which the replica has last stamped a command, in ms. */
   agreedMs = 0
   #row = 0
   #members = 1

@@ -392,9 +392,10 @@ function stampItem(
     const why = 'agreed time is unknown on this replica: check the clocks of all replicas for skew'
     throw new EpaxosError(ErrorCode.clock, why)
   }
-  times.agreedMs = nowMs ?? 0
-  writeU64(bytes, at, times.agreedMs)
-  if (code === Code.script && nowMs !== null && format.stampsMicroseconds)
+  writeU64(bytes, at, nowMs ?? 0)
+  if (nowMs === null) return
+  times.agreedMs = nowMs
+  if (code === Code.script && format.stampsMicroseconds)
     writeU16(bytes, at + MICROSECONDS_AT, times.next(nowMs) - 1000 * nowMs)
 }
 

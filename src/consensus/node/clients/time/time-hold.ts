@@ -149,13 +149,21 @@ export class TimeHold implements TurnPart {
     return held
   }
 
-  /** Stamps a copy of the group to find out: only the state machine knows its commands. */
+  /**
+   * Stamps a copy of the group to find out: only the state machine knows its commands. It gets no substitute for the
+   * time, because it may remember what it has stamped.
+   */
   #asksForTime(group: Uint8Array): boolean {
     let asks = false
-    prepareGroup(Uint8Array.from(group), this.#options.machine, new FootprintBuilder(), () => {
-      asks = true
-      return Math.floor(this.#options.clock.wall())
-    })
+    try {
+      prepareGroup(Uint8Array.from(group), this.#options.machine, new FootprintBuilder(), () => {
+        asks = true
+        return null
+      })
+    } catch (error) {
+      // A command that needs the time is refused without it. Its group is validated again when it is submitted.
+      if (!asks) throw error
+    }
     return asks
   }
 }

@@ -4,14 +4,15 @@ import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { MAX_HOLD_MS, TimeHold } from '../../../../../src/consensus/node/clients/time/time-hold.ts'
 import { KeyValueStore } from '../../../../../src/embedded/key-value-store.ts'
 import { dataCommand } from '../../../../../src/store/encoding/data-command.ts'
+import { script } from '../../../../upgrade/limit-cases.ts'
 
 const test = suite('requests that wait for the agreed time')
 
 /** Holds three requests. The time becomes known, and the process is paused while it submits the first. */
-function pausedDuringRelease() {
+function pausedDuringRelease(machine = new KeyValueStore()) {
   const state = { nowMs: 0, isKnown: false, events: [] as string[] }
   const hold = new TimeHold({
-    machine: new KeyValueStore(),
+    machine,
     clock: { now: () => state.nowMs, wall: () => 1e12 } as never,
     time: {
       now: () => (state.isKnown ? 1e12 : null),
@@ -65,6 +66,12 @@ test('a wait starts again if the time was known only between two polls', () => {
   assert.equal(state.events, ['a'])
   hold.poll(state.nowMs + 2 * MAX_HOLD_MS)
   assert.equal(state.events, ['a', 'b refused', 'c refused'])
+})
+
+test('a held script does not pass the local clock on to TIME', () => {
+  const machine = new KeyValueStore()
+  assert.ok(pausedDuringRelease(machine).hold.mustHold(encodeGroup([script('return 1', [], [])])))
+  assert.is(machine.times.next(5000), 5_000_000)
 })
 
 test.run()
