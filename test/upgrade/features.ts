@@ -14,8 +14,10 @@ interface Feature {
   readonly since: number
   /** A command that behaves alike in all formats, and runs first. */
   readonly setUp?: readonly string[]
-  /** Its first argument is a key. */
+  /** Its first argument, if it has one, is a key. */
   readonly command: readonly string[]
+  /** If set, the command is tried only in this many pipelined scripts, whose replies count as one array. */
+  readonly scripts?: number
   /** The replies below that format, and from it on. */
   readonly before: RegExp
   readonly after: RegExp
@@ -27,6 +29,14 @@ interface Feature {
 function featuresOf(id: string): Feature[] {
   const key = (name: string) => `${name}/${id}`
   return [
+    // A time with microseconds can be a whole millisecond by chance, but it never equals the one before it.
+    {
+      since: 16,
+      command: ['time'],
+      scripts: 2,
+      before: /^(\d+,(0|\d+000)(,|$)){2}$/,
+      after: /^(\d+,\d+),(?!\1$)\d+,\d+$/,
+    },
     { since: NEXT_FORMAT, command: ['attach', key('new'), 'a'], before: /^-ERR unknown .*command/i, after: /^1$/ },
   ]
 }
@@ -61,10 +71,12 @@ export class Features {
    */
   async tryAll(connect: () => Connection, id: string): Promise<void> {
     const redis = connect()
-    const direct = featuresOf(id).map((feature) => this.#try(feature, redis, feature.command))
+    const direct = featuresOf(id)
+      .filter(({ scripts }) => scripts === undefined)
+      .map((feature) => this.#try(feature, redis, feature.command))
     const scripted = featuresOf(`${id}s`).map((feature, i) => {
-      const keys = [`reply/${id}/${i}`, feature.command[1] as string]
-      return this.#try(feature, redis, ['eval', STORING, '2', ...keys, ...feature.command])
+      const keys = [`reply/${id}/${i}`, ...feature.command.slice(1, 2)]
+      return this.#try(feature, redis, ['eval', STORING, `${keys.length}`, ...keys, ...feature.command])
     })
     const outcomes = await Promise.allSettled([...direct, ...scripted])
     redis.disconnect()
@@ -81,7 +93,7 @@ export class Features {
   async #try(feature: Feature, redis: Connection, words: readonly string[]): Promise<void> {
     const [min] = this.formats
     if (feature.setUp !== undefined) await redis.call(...feature.setUp)
-    const reply = await replyTo(redis, words)
+    const reply = String(await Promise.all(Array.from({ length: feature.scripts ?? 1 }, () => replyTo(redis, words))))
     this.#compare(feature, min, reply)
     if (feature.effect !== undefined && feature.after.test(reply)) this.#effects.push(feature.effect)
   }

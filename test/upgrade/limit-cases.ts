@@ -257,6 +257,12 @@ function* taggedCursors(): Iterable<Words> {
   }
 }
 
+function* storedTimes(): Iterable<Uint8Array> {
+  const text = "local time = redis.call('time') redis.call('rpush', KEYS[1], unpack(time)) return time"
+  const command = script(text, ['times'], [])
+  yield* [command, command, commands.sequenceCommand([command, command])]
+}
+
 function inEachWay(name: string, calls: () => Iterable<Words>) {
   return Object.fromEntries(
     Object.entries(WAYS).map(([way, encode]) => [`${name}, ${way}`, () => [...calls()].flatMap(encode)]),
@@ -270,6 +276,7 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   'long keys, in opcodes and JSON commands': longKeysOfOpcodes,
   'long keys, in KEYS': longKeysOfScripts,
   receivers,
+  'TIME in scripts': storedTimes,
   ...inEachWay('BITPOS', bitRanges),
   ...inEachWay('ZSCAN', sortedScans),
   ...inEachWay('cursors of SCAN', taggedCursors),

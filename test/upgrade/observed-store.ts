@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { type Allowance, NO_LIMITS } from '../../src/consensus/execution/allowance.ts'
+import type { StateMachine } from '../../src/consensus/execution/machine.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
 import { FootprintBuilder } from '../../src/core/engine/footprint.ts'
 import type { ClusterVersion } from '../../src/core/protocol/cluster-version.ts'
@@ -49,6 +50,8 @@ export class ObservedStore {
     this.#result = new parts.ResultBuffer()
     this.store = new parts.KeyValueStore({ commands: JSON_COMMANDS }, () => 0.5)
     this.store.versioning.useVersion(version)
+    // The clock advances with each stamp, so the only member of a cluster would stamp no microseconds.
+    ;(this.store as StateMachine).keyspace?.setRow?.(1, 3)
   }
 
   /** Returns the footprint of a command, or its refusal. */

@@ -63,6 +63,16 @@ const OLDER_FORMAT: readonly Mutant[] = [
   }),
   ahead('a new command in a script', RUNNER, 'run.calls.format)\n  if (run.script', 'run.calls.format'),
   ahead('a new command in acl_check_cmd', RUNNER, 'run.calls.format)\n  if (command', 'run.calls.format'),
+  unchecked('stampsMicroseconds is set too early', {
+    file: 'store/base/format.ts',
+    from: 'stampsMicroseconds: number >= 16',
+    to: 'stampsMicroseconds: true',
+  }),
+  unchecked('a stamp ignores stampsMicroseconds', {
+    file: 'store/commands/operations.ts',
+    from: ' && format.stampsMicroseconds',
+    to: '',
+  }),
   unchecked('a new option', {
     file: 'store/commands/strings/strings.ts',
     from: "    spec: [2, reads(1), 'readonly fast'],\n    help: ['key', 'Returns the length of a value.'",
