@@ -149,6 +149,17 @@ test('late requests are refused only in slices, however many were read ahead', (
     assert.ok(port.codes.length >= 1000 && port.codes.length < 1500, `${port.codes.length} refusals`)
   }))
 
+test('old requests are refused only after their connection has had no quantum for 2 s', () =>
+  withPort((port, { budget }) => {
+    budget.scheduler.room = NO_WINDOW
+    for (const name of ['a', 'b']) port.connect(name)(200, 1, 100)
+    for (; port.nowMs < 5000; port.nowMs += 500) assert.match(port.iteration(), /^[ab]\d/)
+    assert.equal([port.codes.length, budget.scheduler.waiting], [0, 2])
+    port.nowMs += 2000
+    port.iteration()
+    assert.equal([...new Set(port.codes)], ['busy'])
+  }))
+
 // The window usually keeps a connection below this limit. It does not count watches, or work that is stalled.
 test('requests beyond the in-flight byte limit are refused', () =>
   withPort((port, { budget }) => {

@@ -1,0 +1,136 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
+import { UniqueTimes } from '../../../../src/store/base/unique-times.ts'
+import type { RedisCommand, Reply } from '../../../simulator/applications/redis-client.ts'
+import { withSites } from '../../../support/sites/sites.ts'
+import { times } from '../connection/pipelines.ts'
+import { LocalClient } from '../local-client.ts'
+
+const test = suite('the microseconds of TIME')
+
+const NOW_MS = 1_700_000_000_000
+const SCRIPT = ['EVAL', "return redis.call('time')", '0'] as const
+
+/** More than one millisecond has room for at one of three members. */
+const COUNT = 400
+
+/** Returns the times in the replies, in µs. */
+function timesIn(replies: readonly Reply[]): number[] {
+  const parts = (replies as readonly unknown[]).flat(2).filter((part) => part !== 'OK' && part !== 'QUEUED')
+  return times(parts.length / 2, (at) => {
+    const [seconds, us] = [Number(parts[2 * at]), Number(parts[2 * at + 1])]
+    assert.ok(us >= 0 && us < 1e6, `${parts[2 * at]} ${parts[2 * at + 1]}`)
+    return 1e6 * seconds + us
+  })
+}
+
+function assertIncreasing(all: readonly number[]): void {
+  assert.is(
+    all.findIndex((us, at) => at > 0 && us <= (all[at - 1] as number)),
+    -1,
+  )
+}
+
+const WAYS: Readonly<Record<string, readonly RedisCommand[]>> = {
+  alone: times(COUNT, () => ['TIME']),
+  'in transactions': times<RedisCommand[]>(COUNT / 2, () => [['MULTI'], ['TIME'], ['TIME'], ['EXEC']]).flat(),
+  'in scripts': times(COUNT, () => SCRIPT),
+  'in the scripts of a transaction': [['MULTI'], ...times(COUNT, () => SCRIPT), ['EXEC']],
+}
+
+for (const [way, commands] of Object.entries(WAYS)) {
+  test(`times increase in a pipeline, and differ between replicas: ${way}`, () =>
+    withSites(async ({ sites }) => {
+      const all = (await Promise.all(sites.map((site) => site.redis().pipeline(commands)))).map(timesIn)
+      all.forEach(assertIncreasing)
+      assert.is(new Set(all.flat()).size, 3 * COUNT)
+    }))
+}
+
+test('a cluster in format 15 gives microseconds to TIME alone, and none to scripts', () =>
+  withSites(
+    async ({ sites }) => {
+      const redis = sites[1].redis()
+      assertIncreasing(timesIn(await redis.pipeline(times(3, () => ['TIME']))))
+      const fractions = timesIn(await redis.pipeline(times(3, () => SCRIPT))).map((us) => us % 1000)
+      assert.equal(fractions, [0, 0, 0])
+    },
+    { format: 15 },
+  ))
+
+/** A client whose next script has a time that is this far after its stamp. */
+function aheadBy(us: number, store = new KeyValueStore()): LocalClient {
+  for (let left = us; left > 0; left--) store.times.next(NOW_MS)
+  return Object.assign(new LocalClient(store), { nowMs: NOW_MS })
+}
+
+/** The integers that a script returns. It has the function `now`, which returns the µs since {@link NOW_MS}. */
+function run(client: LocalClient, text: string): number[] {
+  const now = `local function now() local t = redis.call('time') return (t[1] - ${NOW_MS / 1000}) * 1e6 + t[2] end`
+  const reply = String(client.ask(['eval', `${now} ${text}`, '1', 'k']))
+  return Array.from(reply.matchAll(/:(-?\d+)/g), ([, digits]) => Number(digits))
+}
+
+test('a script has one time throughout', () => {
+  const client = aheadBy(39_998)
+  const text = "return {now(), redis.call('incr', KEYS[1]), now()}"
+  assert.equal([...run(client, text), ...run(client, text)], [39_998, 1, 39_998, 39_999, 2, 39_999])
+})
+
+test('a script that was stamped in format 15 has no microseconds when it executes in format 16', () => {
+  const store = new KeyValueStore()
+  const client = aheadBy(7, store)
+  const stamp = store.stamp.bind(store)
+  store.stamp = (...args) => {
+    store.versioning.useVersion({ format: 15, machine: 0 })
+    stamp(...args)
+    store.versioning.useVersion({ format: 16, machine: 0 })
+  }
+  assert.equal(run(client, 'return now()'), [0])
+  store.stamp = stamp
+  assert.equal(run(client, 'return now()'), [7])
+})
+
+test('TTLs count from the stamp, and PEXPIREAT takes the time of a script as it is', () => {
+  const client = aheadBy(25_500)
+  const expiring = (call: string) =>
+    run(client, `redis.call('set', KEYS[1], 1) redis.call(${call}) return redis.call('pttl', KEYS[1])`)
+  assert.equal(expiring("'pexpire', KEYS[1], 100"), [100])
+  assert.equal(expiring(`'pexpireat', KEYS[1], ${NOW_MS} + math.floor(now() / 1000) + 100`), [125])
+  client.nowMs += 124
+  assert.is(client.say('exists k'), ':1')
+  client.nowMs += 1
+  assert.is(client.say('exists k'), ':0')
+})
+
+test('at 40 ms ahead, the times restart from the agreed time, and no script is refused', () => {
+  const client = aheadBy(39_999)
+  assert.equal(times(4, () => run(client, 'return now()')).flat(), [39_999, 40_000, 0, 1])
+})
+
+test('the times go on after a step back of less than 40 ms, and restart after a longer one', () => {
+  const client = aheadBy(0)
+  const at = (ms: number) => run(Object.assign(client, { nowMs: NOW_MS + ms }), 'return now()')
+  assert.equal([100, 61, 60, 60, 200].flatMap(at), [100_000, 100_001, 60_000, 60_001, 200_000])
+})
+
+test('the reply to an old read does not restart the times, even if the agreed time has become unknown', () => {
+  const client = aheadBy(0)
+  client.nowMs += 100
+  run(client, 'return now()')
+  client.knowsTime = false
+  client.say('hset h f 1')
+  assert.is(client.store.times.next(NOW_MS), 1000 * client.nowMs + 1)
+})
+
+test('each member keeps to its own microseconds, also at a restart of the times', () => {
+  for (let row = 0; row < 7; row++) {
+    const unique = new UniqueTimes()
+    unique.setRow(row, 7)
+    const all = times(12_000, () => unique.next(NOW_MS))
+    assert.ok(all.every((us) => us % 7 === row && us >= 1000 * NOW_MS && us < 1000 * (NOW_MS + 40) + 7))
+  }
+})
+
+test.run()
