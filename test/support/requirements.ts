@@ -31,6 +31,9 @@ export const NAT_CHAIN = 'add table ip nat; add chain ip nat output { type nat h
 /** `.ci/install campaign` puts Kvrocks here. */
 export const KVROCKS = join(import.meta.dirname, '../../.ci/kvrocks/bin/kvrocks')
 
+/** Debian's `libnginx-mod-nchan` puts its module here. */
+export const NCHAN_MODULE = '/usr/lib/nginx/modules/ngx_nchan_module.so'
+
 /** Requirements that are more than a program on `PATH`. */
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
@@ -38,6 +41,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   'four cores': () => availableParallelism() >= 4,
   'removal of open files': () => process.platform !== 'win32',
   Kvrocks: () => existsSync(KVROCKS),
+  Nchan: () => existsSync(NCHAN_MODULE),
   wazero: () => existsSync(join(import.meta.dirname, '../../.ci/go/usr/share/gocode')),
   Wine: () => existsSync(join(import.meta.dirname, '../../.ci/wine/installed')),
   // The tests of test/deploy change an engine, so they never use the one that the environment happens to select.
