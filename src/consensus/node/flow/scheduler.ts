@@ -11,7 +11,10 @@ const MAX_QUANTUM_WORK = 8 << 20
 /** The work of one sync is being written, that of another waits for it, and that of a third is being prepared. */
 const SYNC_FACTOR = 3
 
-/** An HTTP or WebSocket request that has waited longer is refused, because a paused socket hides a close. */
+/**
+ * An HTTP or WebSocket request is refused if both it and its connection have waited longer for a quantum, because a
+ * paused socket hides a close.
+ */
 const MAX_DEFERRED_MS = 2000
 export const OVERDUE = 'the request has waited too long for its turn'
 
