@@ -26,8 +26,9 @@ for (const version of [20, 24]) {
   withPrograms(`on Node ${version}, npx epaxos cluster serves the curl commands, and seats.mjs prints true`, () =>
     withFolder(async (cwd) => {
       const PATH = `${dirname(installedNode(version) as string)}${delimiter}${process.env.PATH}`
-      const shell = (line: string) =>
-        new Cli([line], { cwd, env: { PATH, no_proxy: '127.0.0.1' }, group: true }, ['sh', '-ec'])
+      // A mirror of the npm registry may need the extra certificates, which other programs of the tests do not get.
+      const env = { PATH, no_proxy: '127.0.0.1', NODE_EXTRA_CA_CERTS: process.env.NODE_EXTRA_CA_CERTS ?? '' }
+      const shell = (line: string) => new Cli([line], { cwd, env, group: true }, ['sh', '-ec'])
       const run = async (line: string) => {
         const { code, stdout, stderr } = await shell(line).exited()
         assert.is(code, 0, `${line}\n${stderr}`)
