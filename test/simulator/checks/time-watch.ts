@@ -71,8 +71,6 @@ export class TimeWatch {
     const world = this.#world
     const wrongMs = timeMs - WALL_MS - world.time.now
     if (Math.abs(wrongMs) <= MAX_WRONG_MS || world.replicas.every(({ slew }) => slew.rate === 0)) return timeMs
-    // `TimeHold` stamps a copy with the local clock, to find out whether it asks for the time.
-    if (replica.runner?.member.time.now() === null) return timeMs
     world.fail(new Violation('Time', `the time of replica ${replica.id} is wrong by ${Math.round(wrongMs)} ms`))
     return timeMs
   }

@@ -150,18 +150,17 @@ export class TimeHold implements TurnPart {
   }
 
   /**
-   * Stamps a copy of the group to find out: only the state machine knows its commands. It gets no substitute for the
-   * time, because it may remember what it has stamped.
+   * Stamps a copy of the group to find out: only the state machine knows its commands. That ends at the first request
+   * for the time, because the machine might remember a substitute. The rest is validated when the group is submitted.
    */
   #asksForTime(group: Uint8Array): boolean {
     let asks = false
     try {
       prepareGroup(Uint8Array.from(group), this.#options.machine, new FootprintBuilder(), () => {
         asks = true
-        return null
+        throw unknownTime()
       })
     } catch (error) {
-      // A command that needs the time is refused without it. Its group is validated again when it is submitted.
       if (!asks) throw error
     }
     return asks
