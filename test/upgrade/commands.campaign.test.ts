@@ -1,6 +1,6 @@
 /**
- * Runs the same commands on the store of each supported release, and on that of the working tree in the format of the release.
- * The calls come from the current command table, so they include what the release does not know.
+ * Runs the same commands on the store of each supported release, and on that of the working tree in the format of the
+ * release. The calls come from the current command table, so they include what the release does not know.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -9,6 +9,7 @@ import { Fixture, typesFor } from '../../bench/meter/fixture.ts'
 import type { ClusterVersion } from '../../src/core/protocol/cluster-version.ts'
 import { TABLE } from '../../src/server/redis/commands/index.ts'
 import { DEFINITIONS } from '../../src/store/commands/command-table.ts'
+import { sequenceCommand } from '../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { wideScript } from '../../src/store/encoding/script-command.ts'
 import { Commands } from '../consensus/execution/drawn-commands.ts'
@@ -108,10 +109,8 @@ for (const { format, release, commit } of SUPPORTED_RELEASES) {
       ...[...subcommands.keys()].map((sub) => [name, sub]),
     ])
     for (const words of [...names, ['unknown'], ['object', 'unknown']]) {
-      pair.compare([
-        dataCommand(words.join('|'), ['a'], ['1']),
-        script('return redis.acl_check_cmd(unpack(ARGV))', [], words),
-      ])
+      const command = dataCommand(words.join('|'), ['a'], ['1'])
+      pair.compare([command, sequenceCommand([command]), script('return redis.acl_check_cmd(unpack(ARGV))', [], words)])
       for (const args of [[], ['a'], ['a', 1], ['a', 1, 1]])
         pair.compare(ENCODERS.flatMap((encode) => encode([...words, ...args])))
     }
