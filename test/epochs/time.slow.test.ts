@@ -101,6 +101,7 @@ test('no request fails for lack of the time while the epoch changes', async () =
   const outcomes: Promise<string>[] = []
   void rollOver(zero)
   for (let after = 0; after < 30; after += Number(one.epoch === 1 && one.ready)) {
+    assert.is(world.failure, null)
     assert.ok(world.time.now < 5000, 'the next epoch begins')
     outcomes.push(send(one, withTtl('k')), send(one, dataCommand('xadd', ['s'], ['*', 'f', 'v'])))
     outcomes.push(send(one, statCommand('k'), 'linearizable'))

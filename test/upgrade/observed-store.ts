@@ -51,7 +51,7 @@ export class ObservedStore {
     this.store = new parts.KeyValueStore({ commands: JSON_COMMANDS }, () => 0.5)
     this.store.versioning.useVersion(version)
     // The clock advances with each stamp, so the only member of a cluster would stamp no microseconds.
-    ;(this.store as StateMachine).keyspace?.setRow?.(1, 3)
+    ;(this.store as StateMachine).keyspace?.setPosition?.(1, 3)
   }
 
   /** Returns the footprint of a command, or its refusal. */

@@ -35,7 +35,7 @@ const KEYSPACE: Shape<KeyspaceSupport> = {
   describe: METHOD,
   footprintOfKey: METHOD,
   adoptBackup: METHOD,
-  setRow: ['a method, if it is defined', (value) => value === undefined || typeof value === 'function'],
+  setPosition: ['a method, if it is defined', (value) => value === undefined || typeof value === 'function'],
 }
 
 const CAPABILITIES: { readonly [Name in keyof Capabilities]: Shape<NonNullable<Capabilities[Name]>> } = {

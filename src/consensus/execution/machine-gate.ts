@@ -160,6 +160,6 @@ function keyspaceWithoutState(keyspace: KeyspaceSupport): KeyspaceSupport {
     describe: keyspace.describe.bind(keyspace),
     footprintOfKey: keyspace.footprintOfKey.bind(keyspace),
     adoptBackup: refuse,
-    setRow: (row, members) => keyspace.setRow?.(row, members),
+    setPosition: (position, members) => keyspace.setPosition?.(position, members),
   }
 }

@@ -261,7 +261,7 @@ export interface KeyspaceSupport {
    */
   adoptBackup(cluster: string, source: string): void
   /** Called at the start of each epoch with the row of this replica. It may affect only `Timestamps.stamp`. */
-  setRow?(row: number, members: number): void
+  setPosition?(position: number, members: number): void
 }
 
 export interface CommandDescription {

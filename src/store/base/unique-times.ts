@@ -3,8 +3,8 @@ const MAX_AHEAD_MS = 40
 
 /**
  * Draws the times that `TIME` returns at one replica, in µs since 1970. The agreed time has only milliseconds, but
- * applications name their requests by `TIME`. So each time is later than the one before, and equals the row of the
- * replica modulo the number of members, which no other member of the epoch does.
+ * applications name their requests by `TIME`. So each time is later than the one before, and equals the position of the
+ * replica among the members modulo their number, which no other member of the epoch does.
  *
  * Times can repeat only if they get {@link MAX_AHEAD_MS} ahead, because they are drawn too fast or the agreed time has
  * stepped back. They then restart from the agreed time, so that no command ever waits for one.
@@ -12,12 +12,12 @@ const MAX_AHEAD_MS = 40
 export class UniqueTimes {
   /** The agreed time at which the replica has last stamped a command, in ms. */
   agreedMs = 0
-  #row = 0
+  #position = 0
   #members = 1
   #lastUs = 0
 
-  setRow(row: number, members: number): void {
-    this.#row = row
+  setPosition(position: number, members: number): void {
+    this.#position = position
     this.#members = members
   }
 
@@ -27,7 +27,7 @@ export class UniqueTimes {
     const isAhead = this.#lastUs >= 1000 * (nowMs + MAX_AHEAD_MS)
     const minUs = isAhead ? 1000 * nowMs : Math.max(1000 * stampMs, this.#lastUs + 1)
     const members = this.#members
-    this.#lastUs = minUs + ((this.#row + members - (minUs % members)) % members)
+    this.#lastUs = minUs + ((this.#position + members - (minUs % members)) % members)
     return this.#lastUs
   }
 }

@@ -272,8 +272,8 @@ export class KeyValueMachine implements StateMachine {
   }
 
   /** @internal */
-  setRow(row: number, members: number): void {
-    this.times.setRow(row, members)
+  setPosition(position: number, members: number): void {
+    this.times.setPosition(position, members)
   }
 
   /** Applies a command within `result.allowance`. A command that would exceed it changes nothing. */

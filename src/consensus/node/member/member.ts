@@ -131,7 +131,7 @@ export class Member implements ServingParts, LongCommandListener {
     const { id, members } = identity
     const [row, size] = [rowOf(members, id), members.members.length]
     machine.versioning?.useVersion(members.clusterVersion)
-    machine.keyspace?.setRow?.(row, size)
+    machine.keyspace?.setPosition?.(row, size)
     this.time = options.time ?? new AgreedTime({ clock, logger, members: size })
     memoryLimit.keepOnly(members, id)
     shares.keepOnly(members)

@@ -125,11 +125,11 @@ test('the reply to an old read does not restart the times, even if the agreed ti
 })
 
 test('each member keeps to its own microseconds, also at a restart of the times', () => {
-  for (let row = 0; row < 7; row++) {
+  for (let position = 0; position < 7; position++) {
     const unique = new UniqueTimes()
-    unique.setRow(row, 7)
+    unique.setPosition(position, 7)
     const all = times(12_000, () => unique.next(NOW_MS))
-    assert.ok(all.every((us) => us % 7 === row && us >= 1000 * NOW_MS && us < 1000 * (NOW_MS + 40) + 7))
+    assert.ok(all.every((us) => us % 7 === position && us >= 1000 * NOW_MS && us < 1000 * (NOW_MS + 40) + 7))
   }
 })
 
