@@ -1,10 +1,11 @@
 /**
  * `npm run mutants [-- WORD… --minutes M --jobs N]`: runs the mutants, N at a time; the detector of each must kill it
  * within M minutes. Prints each result as it arrives, and exits with 1 unless all were killed. `--test FILE`, a path
- * below `test/`, or `--search=FLAGS` replaces their detectors, to show what that test or search can find.
+ * below `test/`, `--search=FLAGS` or `--conform RUNS` replaces their detectors, to show what that one can find.
  */
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
+import type { Runs } from './detectors/conform.ts'
 import { detect } from './detectors/detect.ts'
 import { MUTANTS } from './list.ts'
 import type { Detector, Mutant } from './mutant.ts'
@@ -16,6 +17,7 @@ const { values, positionals: words } = parseArgs({
     jobs: { type: 'string', default: `${availableParallelism()}` },
     test: { type: 'string' },
     search: { type: 'string' },
+    conform: { type: 'string' },
   },
 })
 const jobs = Number(values.jobs)
@@ -23,6 +25,7 @@ if (!Number.isInteger(jobs) || jobs < 1) throw new Error(`invalid --jobs: must b
 
 function detectorOf({ detector }: Mutant): Detector {
   if (values.test !== undefined) return { by: 'test', file: values.test, isFull: true }
+  if (values.conform !== undefined) return { by: 'conformance', runs: values.conform as Runs }
   return values.search === undefined ? detector : { by: 'model-check', bounds: values.search }
 }
 

@@ -2,6 +2,7 @@ import type { ScenarioName } from '../simulator/applications/applications.ts'
 import type { LOADS } from '../simulator/scenarios/loads.ts'
 import type { STREAMS } from '../simulator/scenarios/streams.ts'
 import type { Patch } from '../support/patches.ts'
+import type { Runs } from './detectors/conform.ts'
 
 /**
  * `absences`: members are down for long. `relay`: members return just before the up-to-date ones crash. `slews`: clocks
@@ -36,7 +37,7 @@ export type Variant =
 
 /**
  * The check that must kill a mutant: the simulator, over seeds; the model checker, within bounds; a story of changing
- * members; or a test.
+ * members; a model of `proof/`, which judges recorded runs; or a test.
  */
 export type Detector =
   | {
@@ -58,6 +59,11 @@ export type Detector =
       readonly by: 'model-check'
       /** Flags of `npm run model-check`. */
       readonly bounds: string
+    }
+  | {
+      readonly by: 'conformance'
+      /** The kind of run, which also decides the model. */
+      readonly runs: Runs
     }
   | {
       readonly by: 'test'

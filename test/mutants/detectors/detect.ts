@@ -48,6 +48,7 @@ function commandOf(detector: Detector): [program: string, ...flags: string[]] {
   if (detector.by === 'test') return [`test/${detector.file}`]
   if (detector.by === 'model-check') return ['test/model-checker/main.ts', ...detector.bounds.split(' ')]
   if (detector.by === 'story') return ['test/mutants/detectors/story.ts', '--story', detector.story]
+  if (detector.by === 'conformance') return ['test/mutants/detectors/conform.ts', '--runs', detector.runs]
   const { by, ...flags } = detector
   return ['test/mutants/detectors/simulate.ts', ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)]
 }
