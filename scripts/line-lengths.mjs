@@ -33,6 +33,6 @@ if (found > 0) process.exitCode = 1
 
 function tracked() {
   const paths = execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' }).split('\0')
-  const isSource = (path) => /\.(ts|mjs|md|fbs|sh)$|^\.ci\/[\w-]+$/.test(path)
+  const isSource = (path) => /\.(ts|mjs|md|fbs|sh|py|model|proof)$|^\.ci\/[\w-]+$/.test(path)
   return paths.filter((path) => isSource(path) && !path.includes('/generated/') && path !== TABLES)
 }
