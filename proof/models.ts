@@ -26,6 +26,7 @@ const THEOREMS: Record<ModelName, string[]> = {
     'ReplicasCommitMessages',
     'ExceptionIsNarrow',
     'VisibilityWithoutTruncation',
+    'ProposedOnce',
     'onlyGrows',
   ],
   order: [
