@@ -119,12 +119,19 @@ export interface Model {
 /** A text that is not in the language, or that breaks a rule of strictness. */
 export class ModelError extends Error {}
 
+/** What a `count` or a `bound` may name without a declaration: four integers, and the size of a set. */
+export const COUNTING_NAMES = ['n', 'f', 'e', 'e2', 'size']
+
 /** Whether an unbound variable of this name means "for all". */
 export function isCapital(name: string): boolean {
   return /^[A-Z]\d?$/.test(name)
 }
 
-export function childrenOf(expression: Expression): Expression[] {
+export function sortsOf(variables: Variable[]): string[] {
+  return variables.map(({ sort }) => sort)
+}
+
+function childrenOf(expression: Expression): Expression[] {
   if (expression.kind === 'literal') return []
   return 'body' in expression ? [expression.body] : expression.args
 }

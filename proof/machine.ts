@@ -5,6 +5,7 @@
  */
 import {
   type Assignment,
+  COUNTING_NAMES,
   type Expression,
   type Model,
   type Operator,
@@ -140,10 +141,10 @@ function compile(model: Model): string {
   const symbols = [...model.symbols.values()]
   const definitions = [...model.definitions.values()]
   const facts = [...model.facts.values()].filter(({ kind }) => kind !== 'step')
-  const constants = [...symbols.filter(({ kind }) => kind === 'const').map(({ name }) => name), ...COUNTING]
+  const constants = [...symbols.filter(({ kind }) => kind === 'const').map(({ name }) => name), ...COUNTING_NAMES]
   const formulas = [...facts, ...definitions.filter(({ params }) => params.length === 0)]
   const names = [...new Set([...constants, ...model.symbols.keys(), ...model.definitions.keys()])]
-  const lines = [...new Set(constants)].map((name) => `const $${name} = world.constants.${name}`)
+  const lines = constants.map((name) => `const $${name} = world.constants.${name}`)
   for (const { kind, name, params, sort } of symbols) {
     if (kind === 'const') continue
     const initial = sort === 'bool' ? false : sort === 'int' ? 0 : `world.initial?.${sort} ?? 0`
@@ -164,9 +165,6 @@ function compile(model: Model): string {
   }`)
   return lines.join(';\n')
 }
-
-/** The names that a `count` or a `bound` uses without a declaration. */
-const COUNTING = ['n', 'f', 'e', 'e2', 'size']
 
 function local({ name }: { name: string }): string {
   return `_${name}`

@@ -2,6 +2,7 @@
 import { readFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
 import { type Definition, type Model, ModelError, modelOf, parse } from './language.ts'
+import { checkedModel } from './strict.ts'
 
 export const MODEL_NAMES = ['epaxos', 'order'] as const
 export type ModelName = (typeof MODEL_NAMES)[number]
@@ -76,6 +77,5 @@ function importsFor(order: Model): Definition[] {
  */
 export function readModel(texts: Texts, imported: Definition[] = []): Model {
   const trusted = [...parse(texts.model), ...imported]
-  const added = parse(texts.proof, trusted)
-  return modelOf([...trusted, ...added])
+  return checkedModel(trusted, parse(texts.proof, trusted))
 }
