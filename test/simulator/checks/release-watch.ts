@@ -17,6 +17,7 @@ const STATELESS = new Set([
   'keyspace.queries.has',
   'keyspace.describe',
   'keyspace.footprintOfKey',
+  'keyspace.setRow',
 ])
 
 /** A step of this length ends the turn of its replica. */
