@@ -1,11 +1,11 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
+import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type Sent } from '../../support/clusters/cluster.ts'
 import { engineMakers } from '../../support/clusters/engine-makers.ts'
 import { batch } from '../../support/formats/batches.ts'
 
-const test = suite('instances that a replica announces as executed (protocol.md §10)')
+const test = conformingSuite('instances that a replica announces as executed (protocol.md §10)')
 
 const { accept, acceptOk, commit, heartbeat, preAccept, preAcceptOk, recover, recoverOk } = MessageType
 

@@ -1,6 +1,6 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
+import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
 import { batch } from '../../support/formats/batches.ts'
@@ -10,7 +10,7 @@ import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 
 /** Disks that hang, links that break, and replicas that are down; the numbers are those of test/scenarios.md. */
-const test = suite('outages')
+const test = conformingSuite('outages')
 const scenario = scenariosOf(test)
 
 const { preAccept, preAcceptOk, heartbeat } = MessageType

@@ -1,10 +1,10 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { engineMakers } from '../../support/clusters/engine-makers.ts'
 import { Story } from './story.ts'
 
 /** The progress events that the core reports to observers (`CoreOptions.progress`). */
-const test = suite('progress')
+const test = conformingSuite('progress')
 
 /** Three replicas, and the events that each has reported for 0.1: the step, and how it was decided. */
 function watched(): { readonly story: Story; readonly reported: string[][] } {

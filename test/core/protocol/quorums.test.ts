@@ -1,12 +1,12 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
 import { MAX_REPLICAS, quorums } from '../../../src/core/protocol/quorums.ts'
+import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { throws } from '../../support/throws.ts'
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 
-const test = suite('quorums')
+const test = conformingSuite('quorums')
 const scenario = scenariosOf(test)
 
 /** The table of protocol.md §1: n, f, e, slow and recovery quorum, fast quorum, waiting threshold. */

@@ -17,7 +17,10 @@ import type { TestReplica } from '../../support/clusters/test-replica.ts'
 import { batch } from '../../support/formats/batches.ts'
 import { Story } from './story.ts'
 
-/** The receiver is replica 1 of three: its ballots are 2, 5, 8; those of replica 2 are 3, 6, 9. */
+/**
+ * The receiver is replica 1 of three: its ballots are 2, 5, 8; those of replica 2 are 3, 6, 9. These tests forge
+ * messages, so they are not replayed on the model.
+ */
 const test = suite('ranges')
 
 const HUGE = [2 ** 17, 2 ** 32 - 1, 2 ** 32, 2 ** 40, 2 ** 52, 2 ** 53 - 1]

@@ -1,16 +1,16 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DurablyExecuted } from '../../../src/core/protocol/executed.ts'
 import { tryDecodeMembership } from '../../../src/core/protocol/membership-bytes.ts'
 import { CommandKind, MessageType } from '../../../src/core/protocol/messages.ts'
 import { QUOTA } from '../../../src/core/protocol/peers.ts'
 import { MAX_BALLOT, MAX_BALLOT_JUMP } from '../../../src/core/protocol/quorums.ts'
+import { conformingSuite, exemptFromModel } from '../../proof/conformance/consensus/conforming.ts'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { throws } from '../../support/throws.ts'
 import { Story } from './story.ts'
 
 /** `npm run coverage` shows that the random runs of the gate reach none of these. */
-const test = suite('rare branches of the protocol')
+const test = conformingSuite('rare branches of the protocol')
 
 const { accept, acceptOk, ask, commit, preAccept, recover, recoverOk, validate, validateOk } = MessageType
 
@@ -67,6 +67,7 @@ test('a recovery starts again if the instance that it would wait for is truncate
 })
 
 test('a Recover that is repeated after the Accept of its ballot gets no response', () => {
+  exemptFromModel('it forges an Accept')
   const story = new Story(3, wasmEngine)
   story.at(2).receive(1, { ...NOOP, ballot: 2 })
   story.deliver({ type: acceptOk })

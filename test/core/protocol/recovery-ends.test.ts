@@ -1,13 +1,13 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
+import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { engineMakers } from '../../support/clusters/engine-makers.ts'
 import { Observer } from './explore/observer.ts'
 import { ENDS, type End } from './explore/steps.ts'
 import { Story } from './story.ts'
 
 /** Each way in which a recovery ends (protocol.md §4) has a script, in which one of five replicas recovers 0.1. */
-const test = suite('the ends of a recovery')
+const test = conformingSuite('the ends of a recovery')
 
 const { commit, recover, waiting } = MessageType
 const NO_DEPENDENCIES = '[0,0,0,0,0]'

@@ -1,12 +1,12 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CommandKind, MessageType, Phase } from '../../../src/core/protocol/messages.ts'
+import { conformingSuite, exemptFromModel } from '../../proof/conformance/consensus/conforming.ts'
 import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 
 /** Scenarios in which recoveries find out what was decided; their numbers are those of test/scenarios.md. */
-const test = suite('recovery')
+const test = conformingSuite('recovery')
 const scenario = scenariosOf(test)
 
 const { commit, waiting } = MessageType
@@ -248,6 +248,7 @@ each('two recoveries do not wait for each other while both coordinators are down
 })
 
 each('what the recoverer knows as harmless does not end a recovery, although its coordinator is outside Q', (maker) => {
+  exemptFromModel('it forges a Commit')
   const story = new Story(5, maker)
   story.propose(1, 'a')
   story.preAccept(1, [3])

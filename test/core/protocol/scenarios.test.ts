@@ -1,6 +1,6 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType, Phase } from '../../../src/core/protocol/messages.ts'
+import { conformingSuite, exemptFromModel } from '../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
 import { batch } from '../../support/formats/batches.ts'
@@ -11,7 +11,7 @@ import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 
 /** Scenarios about order, repetition, round trips and size; their numbers are those of test/scenarios.md. */
-const test = suite('scenarios')
+const test = conformingSuite('scenarios')
 const scenario = scenariosOf(test)
 
 const { preAccept, preAcceptOk, accept, commit, tryRecover } = MessageType
@@ -264,6 +264,7 @@ scenario(
 )
 
 each('a peer that depends on unproposed slots takes them out of use, and the owner continues above them', (maker) => {
+  exemptFromModel('it forges a PreAccept')
   const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
   const { footprint, commands } = batch('faulty', 'a')
   const about = { type: preAccept, epoch: 0, row: 1, slot: 1, mode: 0 } as const
@@ -292,6 +293,7 @@ scenario('21: an uncommitted dependency is named as the blocker, and other insta
 })
 
 scenario('25: slots around 2³²', (maker, transcript) => {
+  exemptFromModel('it forges heartbeats and a PreAccept')
   const story = transcript.record(new Story(3, maker))
   const { cluster } = story
   cluster.note('-- the script plays 0 and 2: their heartbeats announce that row 0 has reached slot 2³² − 2')

@@ -1,6 +1,6 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
+import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { engineMakers } from '../../support/clusters/engine-makers.ts'
 import { Story } from './story.ts'
 
@@ -8,7 +8,7 @@ import { Story } from './story.ts'
  * The shortest known runs in which a thrifty instance was committed with more than its initial dependencies, and a
  * recovery of it, or of a dependency, could miss that (protocol.md §12). All commands interfere.
  */
-const test = suite('thrifty instances')
+const test = conformingSuite('thrifty instances')
 
 const { recover, recoverOk, waiting } = MessageType
 

@@ -1,5 +1,7 @@
 import type { Engine, Vector } from '../../../src/core/engine/engine.ts'
 import type { Footprint } from '../../../src/core/engine/footprint.ts'
+import type { CoreOptions } from '../../../src/core/protocol/context.ts'
+import { Core } from '../../../src/core/protocol/core.ts'
 import type { Progress } from '../../../src/core/protocol/effects.ts'
 import { equal, includes } from '../../../src/core/protocol/executed.ts'
 import type { Instance } from '../../../src/core/protocol/instance.ts'
@@ -71,6 +73,9 @@ export function outcomeOf({ command, deps }: { readonly command: CommandKind; re
  * request.
  */
 export class Cluster {
+  /** Makes the core for each start of a replica. The check of conformance replaces it, to record the run. */
+  static makeCore = (options: CoreOptions, _cluster: Cluster): Core => new Core(options)
+
   readonly options: ClusterOptions
   readonly replicas: TestReplica[]
   readonly decisions = new Map<string, Decision>()
@@ -94,6 +99,10 @@ export class Cluster {
     this.linkAll()
     for (const replica of this.replicas) replica.flush()
     this.messages = []
+  }
+
+  makeCore(options: CoreOptions): Core {
+    return Cluster.makeCore(options, this)
   }
 
   replica(id: number): TestReplica {

@@ -2,7 +2,7 @@ import { decodeCoreSnapshot, encodeCoreSnapshot } from '../../../src/core/codec/
 import type { Engine, Vector } from '../../../src/core/engine/engine.ts'
 import { hashed, hashKey } from '../../../src/core/engine/footprint.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
-import { Core } from '../../../src/core/protocol/core.ts'
+import type { Core } from '../../../src/core/protocol/core.ts'
 import { contains, executedOf } from '../../../src/core/protocol/executed.ts'
 import type { Instance } from '../../../src/core/protocol/instance.ts'
 import { type Batch, CommandKind, type Message } from '../../../src/core/protocol/messages.ts'
@@ -72,7 +72,7 @@ export class TestReplica {
     this.executed = [...(checkpoint?.executed ?? [])]
     this.reads = []
     this.engine = options.makeEngine(options.replicas)
-    this.core = new Core({
+    this.core = this.cluster.makeCore({
       id: this.id,
       members: members(options.replicas, options.fastCrashes),
       engine: this.engine,

@@ -1,8 +1,8 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
 import type { JournalRecord } from '../../../../src/core/protocol/records.ts'
 import { RecordType } from '../../../../src/core/protocol/records.ts'
+import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { throws } from '../../../support/throws.ts'
 import { Observer } from '../explore/observer.ts'
@@ -15,7 +15,7 @@ import type { Transcript } from '../transcripts/transcript.ts'
  * that keeps what was synced, and then on a disk that loses one type of record in a crash. The second must show the
  * violation, or the run proves nothing.
  */
-const test = suite('durability')
+const test = conformingSuite('durability')
 const scenario = scenariosOf(test)
 
 type Loses = (record: JournalRecord) => boolean
@@ -174,6 +174,7 @@ for (const { title, record, lazy, violation, replicas, play, outcomes } of RUNS)
     if (!isNumbered) test(`${title} (${maker.kind})`, () => onGoodDisk(maker))
 
     test(`… and a disk that loses ${record.toUpperCase()} shows it (${maker.kind})`, () => {
+      exemptFromModel('its disk loses synced records')
       const story = new Story(replicas, maker)
       throws(() => {
         play(story, loses(lazy, record))

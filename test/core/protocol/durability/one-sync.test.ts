@@ -1,6 +1,6 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
+import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { engineMakers, wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
@@ -11,7 +11,7 @@ import { Story } from '../story.ts'
  * and §9). These are the shortest known runs in which each of the resulting rules matters. All commands interfere. Each
  * run ends by checking Agreement, Visibility and a single execution order on all replicas.
  */
-const test = suite('one sync')
+const test = conformingSuite('one sync')
 
 interface Run {
   readonly title: string

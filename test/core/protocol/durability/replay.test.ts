@@ -1,10 +1,10 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Core } from '../../../../src/core/protocol/core.ts'
 import { Instance } from '../../../../src/core/protocol/instance.ts'
 import { CommandKind, type Message, Phase } from '../../../../src/core/protocol/messages.ts'
 import { type InstanceRecord, type JournalRecord, RecordType } from '../../../../src/core/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
+import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { members } from '../../../support/clusters/members.ts'
@@ -13,7 +13,7 @@ import { freshSeed, Random } from '../../../support/random.ts'
 import { throws } from '../../../support/throws.ts'
 import { reduced, volume } from '../../../support/volumes.ts'
 
-const test = suite('replay')
+const test = conformingSuite('replay')
 
 type Journal = readonly (readonly JournalRecord[])[]
 

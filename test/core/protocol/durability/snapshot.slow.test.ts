@@ -1,4 +1,3 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeCoreSnapshot, encodeCoreSnapshot } from '../../../../src/core/codec/core-snapshot.ts'
 import { OWN_CLUSTER_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
@@ -7,6 +6,7 @@ import { Instance } from '../../../../src/core/protocol/instance.ts'
 import { CommandKind, MessageType } from '../../../../src/core/protocol/messages.ts'
 import type { InstanceRecord, JournalRecord } from '../../../../src/core/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
+import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { members } from '../../../support/clusters/members.ts'
@@ -16,7 +16,7 @@ import { freshSeed, Random } from '../../../support/random.ts'
 import { throws } from '../../../support/throws.ts'
 import { volume } from '../../../support/volumes.ts'
 
-const test = suite('snapshot of the core')
+const test = conformingSuite('snapshot of the core')
 
 type Journal = readonly (readonly JournalRecord[])[]
 
@@ -182,6 +182,7 @@ for (const maker of engineMakers) {
 
 for (const maker of engineMakers) {
   test(`a batch stays in every checkpoint while a member may ask for it, in a journal or not (${maker.kind})`, () => {
+    exemptFromModel('it forges Commits')
     const cluster = new Cluster({ replicas: 3, makeEngine: maker.make })
     const replica = cluster.replica(1)
     const restart = () => {
@@ -209,6 +210,7 @@ for (const maker of engineMakers) {
 }
 
 test('a batch that was accepted once, and then as a no-op, stays in the index', () => {
+  exemptFromModel('it forges Accepts')
   const [maker] = engineMakers
   const cluster = new Cluster({ replicas: 5, makeEngine: (maker as EngineMaker).make })
   const replica = cluster.replica(1)

@@ -1,12 +1,12 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FootprintBuilder, hashed, hashKey } from '../../../../src/core/engine/footprint.ts'
 import { MessageType, type Probe } from '../../../../src/core/protocol/messages.ts'
 import { namespaceOf } from '../../../../src/store/encoding/namespaces.ts'
+import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { Story } from '../story.ts'
 
-const test = suite('quorum reads of keys in namespaces')
+const test = conformingSuite('quorum reads of keys in namespaces')
 const { probe, probeOk } = MessageType
 const utf8 = (text: string) => new TextEncoder().encode(text)
 

@@ -1,4 +1,3 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Core } from '../../../../src/core/protocol/core.ts'
 import {
@@ -11,6 +10,7 @@ import {
 import { quorums } from '../../../../src/core/protocol/quorums.ts'
 import { MAX_PROBE_READS } from '../../../../src/core/protocol/reads.ts'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
+import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import type { Sent } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers, wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { members } from '../../../support/clusters/members.ts'
@@ -18,7 +18,7 @@ import { batch } from '../../../support/formats/batches.ts'
 import { throws } from '../../../support/throws.ts'
 import { Story } from '../story.ts'
 
-const test = suite('quorum reads')
+const test = conformingSuite('quorum reads')
 const { preAccept, probe, probeOk } = MessageType
 
 function each(title: string, body: (maker: EngineMaker) => void): void {
@@ -91,6 +91,7 @@ each('one slow response from any peer is enough to see an acknowledged write', (
 })
 
 each('an unknown payload is waited for, although the highest slot became a no-op', (maker) => {
+  exemptFromModel('it forges Commits')
   const story = new Story(3, maker)
   story.propose(1, 'a')
   story.preAccept(1, [2])
@@ -112,6 +113,7 @@ each('an unknown payload is waited for, although the highest slot became a no-op
 })
 
 each('what does not write the key is not waited for: other keys, reads, and what has become a no-op', (maker) => {
+  exemptFromModel('it forges a Commit')
   const story = new Story(3, maker)
   story.propose(1, 'b')
   story.propose(1, '?a')
@@ -131,6 +133,7 @@ each('what does not write the key is not waited for: other keys, reads, and what
 })
 
 each('a PreAccept for another key resumes a read that waited for the unknown slot', (maker) => {
+  exemptFromModel('it forges a Commit')
   const story = new Story(3, maker)
   story.propose(1, 'b')
   story.propose(1, 'a')
@@ -145,6 +148,7 @@ each('a PreAccept for another key resumes a read that waited for the unknown slo
 })
 
 each('an instance counts in every phase: validated only, a no-op that was a write, and "everything"', (maker) => {
+  exemptFromModel('it forges a recovery')
   const story = new Story(3, maker)
   const about = { epoch: 0, row: 1, slot: 1 }
   story.at(2).receive(0, { type: MessageType.recover, ...about, ballot: 4 })
@@ -264,6 +268,7 @@ test('a read up to a vector sends no probe, and waits for the writes up to there
 })
 
 test('instances that a member has truncated count as writes, and the reader waits for them', () => {
+  exemptFromModel('it forges a Commit')
   const story = new Story(3, wasmEngine)
   const [read] = story.at(0).read('a')
   const sent = messageTo<Probe>(story, { type: probe, from: 0, to: 2 })

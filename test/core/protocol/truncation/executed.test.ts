@@ -1,13 +1,13 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DurablyExecuted, ExecutedSet } from '../../../../src/core/protocol/executed.ts'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
+import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
 
-const test = suite('executed')
+const test = conformingSuite('executed')
 
 /** What the replica announces in its next heartbeat. */
 function announced(cluster: Cluster, id: number): readonly number[] {

@@ -1,13 +1,13 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CommandKind, type Message, MessageType, Phase } from '../../../../src/core/protocol/messages.ts'
+import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type ClusterOptions } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
 import { Story } from '../story.ts'
 
 /** Truncation (protocol.md §10): the floor, the floor rule and the delay. */
-const test = suite('floor')
+const test = conformingSuite('floor')
 
 const { preAccept, preAcceptOk, accept, commit, recover, validate, validateOk, tryRecover, ask, truncated, waiting } =
   MessageType
@@ -126,6 +126,7 @@ each('a proposal that waits for a slow disk stays on the fast path', (maker) => 
 })
 
 each('vectors that are adopted are never raised', (maker) => {
+  exemptFromModel('it forges an Accept and a recovery')
   const cluster = clusterOf(3, maker)
   executeAndTruncate(cluster, 'a', 3)
   const about = { epoch: 0, row: 2, slot: 1, ballot: 3, deps: [0, 0, 0], batch: batch('δ', 'a') }
@@ -292,6 +293,7 @@ each('a restart loses nothing that is needed, and truncates again what every mem
 })
 
 each('Validate reports an executed instance as committed, unless it is a no-op or truncated', (maker) => {
+  exemptFromModel('it forges a recovery and Commits')
   const story = new Story(5, maker)
   const { cluster } = story
   const replica = cluster.replica(1)
@@ -358,6 +360,7 @@ each('25: slots beyond 65,536 and around 2³² are truncated like any others', (
 })
 
 each('a peer that has truncated an open instance is a source for a checkpoint', (maker) => {
+  exemptFromModel('it forges a Commit')
   const cluster = clusterOf(3, maker)
   const replica = cluster.replica(2)
   replica.receive(1, { type: tryRecover, ...GONE })

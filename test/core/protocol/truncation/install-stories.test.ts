@@ -1,13 +1,13 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
+import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
 import { Story } from '../story.ts'
 
 /** Hand-written regression runs in which truncation or an install lost data. */
-const test = suite('scenarios of truncation and installs')
+const test = conformingSuite('scenarios of truncation and installs')
 
 const { commit, preAccept, preAcceptOk } = MessageType
 

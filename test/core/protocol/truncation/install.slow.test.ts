@@ -1,4 +1,3 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import {
   CommandKind,
@@ -7,6 +6,7 @@ import {
   Phase,
   type RecoverOk,
 } from '../../../../src/core/protocol/messages.ts'
+import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type ClusterOptions } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import type { TestReplica } from '../../../support/clusters/test-replica.ts'
@@ -16,7 +16,7 @@ import { throws } from '../../../support/throws.ts'
 import { rounds, volume } from '../../../support/volumes.ts'
 
 /** Installing the checkpoint of a peer (protocol.md §10): replaced, never merged. */
-const test = suite('install')
+const test = conformingSuite('install')
 
 const { accept, commit, heartbeat, recover, recoverOk, truncated } = MessageType
 const NONE = [0, 0, 0]
@@ -132,6 +132,7 @@ each('a second install waits for a checkpoint as well', (maker) => {
 })
 
 each('a checkpoint with another outcome than the one known here stops the replica', (maker) => {
+  exemptFromModel('it forges a Commit')
   const cluster = behind(maker)
   const snapshot = cluster.replica(0).snapshot()
   const replica = cluster.replica(2)
@@ -174,6 +175,7 @@ each('a checkpoint that lacks locally executed instances is never installed', (m
 })
 
 each('a replica keeps its own promises and votes, and ignores those of the sender', (maker) => {
+  exemptFromModel('it forges Accepts and Recovers')
   const cluster = behind(maker)
   const [sender, replica] = [cluster.replica(0), cluster.replica(2)]
   // 2 has voted for 1.1 in ballot 3, the sender in ballot 5; 0.9 is promised only here, 0.8 only there.
@@ -207,6 +209,7 @@ each('what is committed here and not in the checkpoint executes again, in order'
 })
 
 each('own instances that executed elsewhere are reported, and no-ops are proposed again', (maker) => {
+  exemptFromModel('it forges Commits')
   const cluster = clusterOf(maker)
   const replica = cluster.replica(2)
   const rejected: string[] = []

@@ -1,14 +1,14 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { zeros } from '../../../../src/core/protocol/executed.ts'
 import { MessageType, Mode, Phase } from '../../../../src/core/protocol/messages.ts'
+import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type Sent } from '../../../support/clusters/cluster.ts'
 import { engineMakers, wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
 import { Story } from '../story.ts'
 
 /** Members that lag by more slots than the reach of a row allows a message to be ahead. */
-const test = suite('members that lag by more than the reach of a row')
+const test = conformingSuite('members that lag by more than the reach of a row')
 
 const SLOTS_AHEAD = 10
 
@@ -51,6 +51,7 @@ for (const { kind, make } of engineMakers) {
 }
 
 test('a broken member alone lifts no bound as long as the others can continue without it', () => {
+  exemptFromModel('it forges heartbeats and a PreAccept')
   const far = 1_000_000
   const replica = new Story(5, wasmEngine).at(1)
   const { core } = replica

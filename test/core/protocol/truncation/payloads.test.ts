@@ -1,12 +1,12 @@
-import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { engineMakers } from '../../../support/clusters/engine-makers.ts'
 import type { TestReplica } from '../../../support/clusters/test-replica.ts'
 import { batch } from '../../../support/formats/batches.ts'
 
 /** A batch leaves memory once it has executed: only here if it can be read back, everywhere if it cannot. */
-const test = suite('payloads in memory')
+const test = conformingSuite('payloads in memory')
 
 const INSTANCES = 20
 
