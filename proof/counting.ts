@@ -1,7 +1,7 @@
 /**
  * Translates a `quorums` fact into arithmetic. The fact's sets divide the replicas into the regions of a Venn diagram,
- * whose sizes are unknown integers. A replica that the fact names is a set of one. Without equality, no formula can tell
- * two replicas of one region apart, so a quantifier over replicas ranges over the regions that are not empty.
+ * whose sizes are unknown integers. A replica that the fact names is a set of one. Without equality, no formula can
+ * tell two replicas of one region apart, so a quantifier over replicas ranges over the regions that are not empty.
  */
 import { COUNTING_NAMES, type Expression, type Model, ModelError, type Variable } from './language.ts'
 import { call, operation, type Problem, type SmtFunction, smtSort } from './smt.ts'
