@@ -90,6 +90,10 @@ export class FileCheckpoints implements CheckpointStore {
     return this.#writer
   }
 
+  get hasReceived(): boolean {
+    return this.#files.received !== null
+  }
+
   received(): CheckpointReceiver | null {
     this.#assertOpen()
     const origin = this.#files.received

@@ -51,6 +51,8 @@ export abstract class DiskJournal implements Journal {
   #cutBefore = 1
   #savedTrim = 1
   #savedCut = 1
+  /** The callers that wait until the requested cut point is durable. */
+  readonly #cutWaiters: (() => void)[] = []
   #onDurable: (upTo: number) => void = () => {}
   #onFailed: (error: Error) => void = () => {}
   #closing: Promise<void> | null = null
@@ -146,9 +148,10 @@ export abstract class DiskJournal implements Journal {
     this.#writeNext()
   }
 
-  cut(before: number): void {
+  async cut(before: number): Promise<void> {
     this.#cutBefore = Math.max(this.#cutBefore, Math.min(before, this.last + 1))
     this.#writeNext()
+    if (this.#cutBefore > this.#savedCut) await new Promise<void>((resolve) => this.#cutWaiters.push(resolve))
   }
 
   /** See {@link Journal.close}. After a failure it resolves without waiting for values that cannot become durable. */
@@ -205,6 +208,7 @@ export abstract class DiskJournal implements Journal {
     this.#durable += values.length
     for (const { length } of values) this.#durableOffset += length
     this.#savedCut = cut
+    while (cut === this.#cutBefore && this.#cutWaiters.length > 0) this.#cutWaiters.pop()?.()
     this.#savedTrim = trim
     this.#isWriting = false
     this.#writeNext()

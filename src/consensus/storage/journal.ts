@@ -46,10 +46,11 @@ export interface Journal {
   trim(before: number): void
 
   /**
-   * Excludes the values below `before` from replays and scans, because a checkpoint supersedes them. The cut becomes
-   * durable asynchronously. {@link read} still finds them until they are trimmed.
+   * Excludes the values below `before` from replays and scans, because a checkpoint supersedes them. {@link read}
+   * still finds them until they are trimmed. Resolves when the cut is durable, which is no later than any value that is
+   * appended afterwards; never if the storage fails.
    */
-  cut(before: number): void
+  cut(before: number): Promise<void>
 
   /** Resolves when everything appended is durable and the journal is closed. */
   close(): Promise<void>

@@ -241,7 +241,7 @@ class MemoryJournal implements Journal {
     this.#durable.trim(this.#trimBefore)
   }
 
-  cut(before: number): void {
+  async cut(before: number): Promise<void> {
     this.#durable.cutBefore = Math.max(this.#durable.cutBefore, Math.min(before, this.last + 1))
   }
 

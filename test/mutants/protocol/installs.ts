@@ -3,6 +3,8 @@ import type { Mutant } from '../mutant.ts'
 const INSTALL = 'core/protocol/snapshot.ts'
 const bySimulator = { by: 'simulator', variant: 'absences' } as const
 const byTest = { by: 'test', file: 'core/protocol/truncation/install.slow.test.ts' } as const
+const CATCH_UP = 'consensus/node/checkpoints/catch-up.ts'
+const onDisk = { by: 'test', file: 'consensus/node/checkpoints/catch-up.slow.test.ts' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const
 
 /** Defects of installing a peer's checkpoint (protocol.md §10, "Install, never merge"). */
@@ -16,7 +18,7 @@ export const INSTALLS: readonly Mutant[] = [
         to: '    if (hasState) return',
       },
       {
-        file: 'consensus/node/checkpoints/catch-up.ts',
+        file: CATCH_UP,
         from: '        return lacking.some((instance)',
         to: '        return header.journal >= 0 || lacking.some((instance)',
       },
@@ -43,7 +45,7 @@ export const INSTALLS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/checkpoints/checkpointer.ts',
-        from: '    this.#options.journal.cut(this.#number + 1)\n',
+        from: '    return this.#options.journal.cut(this.#number + 1)\n',
         to: '    this.#trimmedTo = this.#number\n    this.#options.journal.trim(this.#number + 1)\n',
       },
     ],
@@ -78,6 +80,23 @@ export const INSTALLS: readonly Mutant[] = [
       bounds:
         '--opening install-undone --instances 1 --proposers 0 --recoveries 0 --restarts 1 --checkpoints 2 --beats 9',
     },
+  },
+  {
+    name: 'an install is announced before the cut of the journal is durable',
+    patches: [{ file: CATCH_UP, from: 'await checkpointer.cutJournal()', to: 'void checkpointer.cutJournal()' }],
+    detector: onDisk,
+  },
+  {
+    name: 'a restart does not repeat a lost cut of the journal',
+    patches: [
+      { file: 'consensus/node/checkpoints/checkpointer.ts', from: 'this.#options.store.hasReceived', to: 'false' },
+    ],
+    detector: onDisk,
+  },
+  {
+    name: 'the cut of the journal does not exclude the previous checkpoint',
+    patches: [{ file: CATCH_UP, from: 'checkpointer.coversJournal', to: 'false' }],
+    detector: onDisk,
   },
   {
     name: 'an install discards the index of what has executed elsewhere',

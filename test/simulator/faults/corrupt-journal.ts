@@ -65,8 +65,8 @@ export class CorruptJournal implements Journal {
     this.#journal.trim(before)
   }
 
-  cut(before: number): void {
-    this.#journal.cut(before)
+  cut(before: number): Promise<void> {
+    return this.#journal.cut(before)
   }
 
   close(): Promise<void> {

@@ -264,19 +264,23 @@ export class CatchUp implements TurnPart {
   }
 
   /**
-   * Takes a local checkpoint of the installed state, retrying until it succeeds. The peer's checkpoint is kept until
-   * then, because a restart would return this replica to its previous state.
+   * Takes a local checkpoint of the installed state, retrying until it succeeds, and cuts the journal. Until both are
+   * durable, a restart may return this replica to its previous state, so the new one is not announced, and the peer's
+   * checkpoint is kept.
    */
   async #settle(installed: CheckpointReceiver): Promise<void> {
     const { core, checkpointer, clock, failed } = this.#options
     const pause = () => new Promise<void>((resolve) => void clock.after(SETTLE_MS, resolve))
+    // At the latest, the trial write of the readiness check adds a journal value.
+    while (checkpointer.coversJournal && !this.#stopped) await pause()
     for (;;) {
       while (core.openBatches?.delaysCheckpoints === true && !this.#stopped) await pause()
       try {
         const reader = await checkpointer.take()
-        checkpointer.cutJournal()
-        core.settled(reader.header)
         reader.close()
+        await checkpointer.cutJournal()
+        if (this.#stopped) return
+        core.settled(reader.header)
         return await installed.discard()
       } catch (error) {
         if (!(error instanceof EpaxosError)) return failed(error as Error)

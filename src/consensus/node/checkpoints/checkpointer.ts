@@ -184,6 +184,8 @@ export class Checkpointer implements TurnPart {
   /** @param bytes the size of the replayed journal after the last checkpoint */
   replayed(bytes: number): void {
     this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0, executionMs: 0 }
+    // A crash may have lost the cut after an install. The record of this start follows it, and precedes every link.
+    if (this.#options.store.hasReceived) void this.cutJournal()
   }
 
   /** Called with the time that each slice of execution took. It is measured, because a machine may report no work. */
@@ -250,10 +252,15 @@ export class Checkpointer implements TurnPart {
   /**
    * Called after the first checkpoint of a state installed from a peer. Replaying the journal on top of earlier
    * checkpoints would not reach that state, so such a replay is ruled out. The journal still holds batches that other
-   * members may need.
+   * members may need. Resolves when the cut is durable.
    */
-  cutJournal(): void {
-    this.#options.journal.cut(this.#number + 1)
+  cutJournal(): Promise<void> {
+    return this.#options.journal.cut(this.#number + 1)
+  }
+
+  /** Whether the journal has no value after the last checkpoint, so that no cut could tell the next one from it. */
+  get coversJournal(): boolean {
+    return this.#options.journal.last === this.#number
   }
 
   /** The journal bytes retained only because a member has not executed them; updated every second. */

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto'
-import { mkdtempSync, rmSync } from 'node:fs'
+import { cpSync, mkdtempSync, readdirSync, rmSync, truncateSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -7,13 +7,17 @@ import * as assert from 'uvu/assert'
 import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
 import { realClock } from '../../../../src/consensus/node/base/clock.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import type { Checkpointer } from '../../../../src/consensus/node/checkpoints/checkpointer.ts'
 import type { CheckpointLimits } from '../../../../src/consensus/node/checkpoints/write-checkpoint.ts'
 import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import { DataDirectory } from '../../../../src/consensus/storage/directory.ts'
+import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../../../../src/consensus/storage/journal.ts'
 import { openCheckpoints } from '../../../../src/consensus/storage/lmdb-checkpoints.ts'
+import type { JournalGroup } from '../../../../src/consensus/storage/segment-format.ts'
 import { EpaxosError } from '../../../../src/core/base/errors.ts'
 import { FORMAT_VERSION, START_NONCE_BYTES } from '../../../../src/core/codec/primitives/limits.ts'
 import type { Core } from '../../../../src/core/protocol/core.ts'
+import { contains, type Executed } from '../../../../src/core/protocol/executed.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
@@ -36,12 +40,20 @@ function limitsOf(id: number): CheckpointLimits {
 class Trio {
   readonly folder = mkdtempSync(join(tmpdir(), 'epaxos-catch-up-'))
   readonly failures: Error[] = []
-  readonly #network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms).unref() })
+  readonly network = new MemoryNetwork({ schedule: (ms, action) => setTimeout(action, ms).unref() })
   readonly #running = new Map<number, { member: EpochRunner; directory: DataDirectory }>()
+  readonly #journalKind: JournalKind
+  readonly #retainsJournal: boolean
+
+  /** @param retainsJournal the laggard never trims its journal, as if a member that is down needed all of it */
+  constructor(journalKind = DEFAULT_JOURNAL, retainsJournal = false) {
+    this.#journalKind = journalKind
+    this.#retainsJournal = retainsJournal
+  }
 
   async start(id: number, machine: StateMachine = new KeyValueMachine()): Promise<void> {
     const owner = { cluster: 'catch-up', id, replicas: REPLICAS, formatVersion: FORMAT_VERSION }
-    const directory = await DataDirectory.open(join(this.folder, `${id}`), owner)
+    const directory = await DataDirectory.open(join(this.folder, `${id}`), owner, this.#journalKind)
     const { incarnation } = directory
     const identity = {
       cluster: 'catch-up',
@@ -51,15 +63,17 @@ class Trio {
       address: memberAddress(id),
       clientUrl: '',
     }
+    const journal = await directory.openJournal()
+    if (id === LAGGARD && this.#retainsJournal) journal.trim = () => {}
     const member = new EpochRunner({
       startNonce: randomBytes(START_NONCE_BYTES),
       identity,
       engine: wasmEngine.make(REPLICAS),
       machine,
-      journal: await directory.openJournal(),
+      journal,
       checkpoints: await openCheckpoints(directory.checkpointsPath),
       checkpointLimits: limitsOf(id),
-      transport: new MemoryTransport(this.#network, { identity }),
+      transport: new MemoryTransport(this.network, { identity }),
       clock: realClock,
       random: Math.random,
       logger: SILENT,
@@ -87,18 +101,22 @@ class Trio {
     assert.equal(this.failures, [])
   }
 
-  async close(): Promise<void> {
+  async stopAll(): Promise<void> {
     for (const id of [...this.#running.keys()]) await this.stop(id)
+  }
+
+  async close(): Promise<void> {
+    await this.stopAll()
     rmSync(this.folder, { recursive: true, force: true })
   }
 }
 
 /** Replicas 0 and 1 write until 0 has taken the given number of further checkpoints, while 2 is down. */
-async function leaveBehind(trio: Trio, checkpoints: number): Promise<void> {
+async function leaveBehind(trio: Trio, checkpoints: number, leave = () => trio.stop(LAGGARD)): Promise<void> {
   for (let id = 0; id < REPLICAS; id++) await trio.start(id)
   await trio.ready(0, 1, 2)
   await fill(trio.member(0), 0, 50)
-  await trio.stop(LAGGARD)
+  await leave()
   const enough = trio.member(0).metrics.checkpoints + checkpoints
   for (let i = 0; trio.member(0).metrics.checkpoints < enough; i += 50) await fill(trio.member(0), i, 50)
 }
@@ -172,5 +190,135 @@ test('a machine that fails to restore the state stops the replica, since the res
     await trio.close()
   }
 })
+
+const checkpointsOf = (trio: Trio) => join(trio.folder, `${LAGGARD}`, 'checkpoints')
+
+const coreOf = (trio: Trio) => trio.member(LAGGARD).member.core as Core
+
+/** What the heartbeats of the laggard report as executed, and its peers may therefore truncate. */
+const reportedBy = (trio: Trio): Executed => coreOf(trio).durably.set.runs
+
+function isolate({ network }: Trio): void {
+  for (const id of [0, 1]) {
+    network.cut(id, LAGGARD)
+    network.cut(LAGGARD, id)
+  }
+}
+
+type Write = (group: JournalGroup, done: (error: unknown) => void) => void
+
+/**
+ * Starts the laggard, which installs a checkpoint and takes its own. The write that cuts its journal never reaches the
+ * disk, and all replicas stop. Resolves with what the laggard has reported.
+ */
+async function crashWhileCutting(trio: Trio): Promise<Executed> {
+  await trio.start(LAGGARD)
+  const laggard = trio.member(LAGGARD)
+  const journal = laggard.member.options.journal as unknown as { write: Write }
+  const write = journal.write.bind(journal)
+  const stalled: ((error: unknown) => void)[] = []
+  journal.write = (group, done) => (group.cut === 1 ? write(group, done) : void stalled.push(done))
+  await until(() => stalled.length > 0, 'the write of the cut')
+  assert.is(laggard.metrics.checkpointsInstalled, 1)
+  const reported = reportedBy(trio)
+  for (const done of stalled) done(new Error('the power is lost'))
+  await trio.stopAll()
+  return reported
+}
+
+/** Takes a checkpoint of the laggard. The result puts it back, as a crash does if its removal was not durable. */
+async function takeLingering(trio: Trio): Promise<() => void> {
+  const reader = await (trio.member(LAGGARD).member.checkpointer as Checkpointer).take()
+  const [path, copy] = [join(checkpointsOf(trio), `${reader.number}`), join(trio.folder, 'lingering')]
+  cpSync(path, copy, { recursive: true })
+  reader.close()
+  return () => cpSync(copy, path, { recursive: true })
+}
+
+/** Corrupts the laggard's newest checkpoint. It must then refuse to start, or have all that it has reported. */
+async function assertNoFallback(trio: Trio, reported: Executed): Promise<void> {
+  const newest = Math.max(...readdirSync(checkpointsOf(trio)).map(Number).filter(Number.isInteger))
+  truncateSync(join(checkpointsOf(trio), `${newest}`, 'data.mdb'), 100)
+  try {
+    await trio.start(LAGGARD)
+  } catch (error) {
+    return assert.is((error as EpaxosError).code, 'corrupt', String(error))
+  }
+  const restored = coreOf(trio).executed.runs
+  assert.ok(contains(restored, reported), `it reported ${reported.prefix}, and restarted with ${restored.prefix}`)
+}
+
+/** Each history ends with all replicas stopped, and resolves with what the laggard has reported. */
+type Histories = Record<string, (trio: Trio) => Promise<Executed>>
+
+/** A fallback would replay the whole journal. */
+const WITHOUT_PREVIOUS: Histories = {
+  'a crash while the journal is cut': async (trio) => {
+    await leaveBehind(trio, LONG)
+    return await crashWhileCutting(trio)
+  },
+  'that crash, and a restart from the intact checkpoint': async (trio) => {
+    await leaveBehind(trio, LONG)
+    await crashWhileCutting(trio)
+    await trio.start(LAGGARD)
+    const reported = reportedBy(trio)
+    await trio.stopAll()
+    return reported
+  },
+}
+
+/** A fallback would start from the previous checkpoint. */
+const WITH_PREVIOUS: Histories = {
+  'that crash, with the previous checkpoint still on disk': async (trio) => {
+    let putBack = () => {}
+    await leaveBehind(trio, LONG, async () => {
+      putBack = await takeLingering(trio)
+      await trio.stop(LAGGARD)
+    })
+    const reported = await crashWhileCutting(trio)
+    putBack()
+    return reported
+  },
+  'a partition in which nothing was journaled since the previous checkpoint': async (trio) => {
+    let putBack = () => {}
+    await leaveBehind(trio, LONG, async () => {
+      await until(() => coreOf(trio).executed.prefix(0) === trio.member(0).member.core.executed.prefix(0), 'the writes')
+      isolate(trio)
+      await until(() => !coreOf(trio).hasQuorum, 'the laggard to notice the partition')
+      putBack = await takeLingering(trio)
+    })
+    // A second partition keeps the commits that follow the install out of the journal for a while.
+    const core = coreOf(trio)
+    const install = core.install.bind(core)
+    core.install = (parts) => {
+      isolate(trio)
+      return install(parts)
+    }
+    trio.network.healAll()
+    await until(() => trio.member(LAGGARD).metrics.checkpointsInstalled > 0 && !core.hasQuorum, 'the install')
+    trio.network.healAll()
+    await until(() => !core.durably.isBlocked, 'the install to be durable')
+    const reported = reportedBy(trio)
+    await trio.stopAll()
+    putBack()
+    return reported
+  },
+}
+
+function testHistories(histories: Histories, kind: JournalKind): void {
+  for (const [name, history] of Object.entries(histories)) {
+    test(`a restart never falls back behind a reported install: ${name} (${kind})`, async () => {
+      const trio = new Trio(kind, true)
+      try {
+        await assertNoFallback(trio, await history(trio))
+      } finally {
+        await trio.close()
+      }
+    })
+  }
+}
+
+for (const kind of JOURNAL_KINDS) testHistories(WITHOUT_PREVIOUS, kind)
+testHistories(WITH_PREVIOUS, DEFAULT_JOURNAL)
 
 test.run()
