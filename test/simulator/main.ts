@@ -14,7 +14,7 @@
  * small memory limit (`withLimits`), some have tiny shares of memory (`withShares`), and some span regions
  * (`withRegions`). Half of the runs of the list machine get a demanding one (`withDemands`). A few runs are replaced
  * by one in which only the journal orders two writes (`withStrandedWrite`). Most runs with TTLs and scripts also have
- * long keys and paged strings (`withLongStrings`).
+ * long keys and paged strings (`withLongStrings`). Every run is also replayed on `proof/order.model`.
  *
  * `--only` keeps the seeds that draw two binaries (`upgrades`), clients of `collections`, any `applications`, those on
  * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, tiny `shares`, `regions`, a
@@ -22,6 +22,7 @@
  */
 import { parseArgs } from 'node:util'
 import { ENDS } from '../core/protocol/explore/steps.ts'
+import { counterOf } from '../proof/conformance/order/conform.ts'
 import { type EngineMaker, engineMakers, referenceEngine, wasmEngine } from '../support/clusters/engine-makers.ts'
 import { freshSeed } from '../support/random.ts'
 import { checkCost } from './cost/cost.ts'
@@ -94,10 +95,14 @@ const VARIANTS = [
   withShares,
   withLongStrings,
   withStrandedWrite,
+  (options: Options): Options => ({ ...options, conforms: true }),
 ]
 
 /** Most runs reach these paths. If this many seeds all miss one, the simulator is broken. */
-const COMMON_PATHS = ['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken']
+const COMMON_PATHS = [
+  ...['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken'],
+  ...['serve', 'restart'].map(counterOf),
+]
 const MANY_SEEDS = 50
 
 /** A seed that is a multiple of this also checks the cost of pipelines, and in turn that of large values or a fault. */

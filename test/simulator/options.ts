@@ -173,6 +173,8 @@ export interface Options {
   readonly firstStarts: readonly number[]
   /** Replicas that must come to rest without the others; all, or a majority. */
   readonly survivors: readonly number[]
+  /** Whether the run is also replayed on `proof/order.model`. That changes nothing in it. */
+  readonly conforms?: boolean
 }
 
 /** Several times as much as a replica writes between two checks of the free space, which are 200 ms apart. */

@@ -1,6 +1,8 @@
 import { SESSION_TTL_MS } from '../../src/consensus/node/base/requests.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import type { Keyspace } from '../../src/store/keyspace/keyspace.ts'
+import { conform } from '../proof/conformance/order/conform.ts'
+import { recordWorld } from '../proof/conformance/order/simulator.ts'
 import { openAccounts } from '../support/accounts.ts'
 import type { EngineMaker } from '../support/clusters/engine-makers.ts'
 import { wholeStateHash } from '../support/machines/whole-state-hash.ts'
@@ -63,6 +65,19 @@ export class Simulation {
 
   async run(): Promise<SimulationOutcome> {
     const world = this.#world
+    const { counters, options } = world
+    try {
+      await (options.conforms ? conform(options.seed, recordWorld(world), counters, () => this.#run()) : this.#run())
+    } catch (error) {
+      world.failure = error as Error
+    }
+    for (const replica of world.replicas) world.judge(() => replica.crash())
+    return this.#outcome()
+  }
+
+  /** Throws the first failure. */
+  async #run(): Promise<void> {
+    const world = this.#world
     try {
       await this.#safetyPhase()
       await this.#livenessPhase()
@@ -70,8 +85,7 @@ export class Simulation {
     } catch (error) {
       world.fail(error as Error)
     }
-    for (const replica of world.replicas) world.judge(() => replica.crash())
-    return this.#outcome()
+    if (world.failure !== null) throw world.failure
   }
 
   async #safetyPhase(): Promise<void> {

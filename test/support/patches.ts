@@ -14,7 +14,7 @@ const ROOT = resolve(import.meta.dirname, '../..')
 
 const PARTS = [
   ...['package.json', 'package-lock.json', 'tsconfig.json'],
-  ...['scripts', 'src', 'test', 'bench/harness/virtual-cluster.ts', 'bench/meter'],
+  ...['proof', 'scripts', 'src', 'test', 'bench/harness/virtual-cluster.ts', 'bench/meter'],
 ]
 
 /** Runs `body` with a copy of the project that contains the patches. */

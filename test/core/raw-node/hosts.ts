@@ -108,6 +108,8 @@ export class Host {
   durable = 0
   /** The option for the next starts. */
   rejoin = false
+  /** How often its disk was erased. */
+  erasures = 0
   /** How often its timer has fired. */
   wakeups = 0
   readonly #cluster: Cluster
@@ -153,6 +155,7 @@ export class Host {
   erase(rejoin = true): void {
     this.crash(0)
     this.rejoin = rejoin
+    this.erasures++
     this.#cluster.counts.erasures++
   }
 

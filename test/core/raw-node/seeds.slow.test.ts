@@ -1,5 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { conformRawNode } from '../../proof/conformance/order/runs.ts'
+import { Counters } from '../../simulator/counters.ts'
 import { freshSeed } from '../../support/random.ts'
 import { reduced, volume } from '../../support/volumes.ts'
 import { simulate } from './simulation.ts'
@@ -8,16 +10,16 @@ const test = suite('RawNode under faults')
 
 const FIRST_SEED = freshSeed()
 
-test('histories are linearizable, with 3 and 5 members and both engines', async () => {
-  const sums = new Map<string, number>()
+test('histories are linearizable and conform to order.model, with 3 and 5 members and both engines', async () => {
+  const sums = new Counters()
   for (let seed = FIRST_SEED; seed < FIRST_SEED + reduced(1000, 24); seed++) {
-    const counts = await simulate(seed).catch((error: Error) => {
+    const counts = await conformRawNode(seed).catch((error: Error) => {
       error.message = `EPAXOS_SEED=${seed}: ${error.message}`
       throw error
     })
-    for (const [name, count] of Object.entries({ ...counts, seeds: 1 })) sums.set(name, (sums.get(name) ?? 0) + count)
+    sums.addAll([...counts.entries(), ['seeds', 1]])
   }
-  for (const [name, count] of sums) {
+  for (const [name, count] of sums.entries()) {
     assert.ok(count > 0, `the runs include ${name}`)
     volume(`RawNode: ${name}`, count)
   }
@@ -27,7 +29,7 @@ for (const breach of ['lost records', 'no rejoin'] as const)
   test(`with ${breach}, a history is not linearizable`, async () => {
     // In most runs, a member notices the loss first, and stops.
     for (let seed = FIRST_SEED; seed < FIRST_SEED + 2000; seed++) {
-      const failure = await simulate(seed, breach).then(() => '', String)
+      const failure = await simulate(seed, { breach }).then(() => '', String)
       if (failure.includes('not linearizable')) return
     }
     assert.unreachable('the checker has rejected no history')

@@ -22,6 +22,13 @@ const registers: Model<Access, number, number> = {
 /** In a crash, a disk loses its last durable records; or a member with an erased disk starts like a new one. */
 export type Breach = 'lost records' | 'no rejoin'
 
+interface Options {
+  /** A duty that the hosts neglect. */
+  readonly breach?: Breach
+  /** Called when the hosts have started for the first time. */
+  readonly onHosts?: (hosts: readonly Host[]) => void
+}
+
 const KEYS = ['a', 'b', 'c', 'd']
 const FAULTS_MS = 8000
 
@@ -31,10 +38,8 @@ const HEALING_MS = 60_000
 /**
  * Runs clients against a cluster under the faults that the seed draws, heals it, and throws unless the history is
  * linearizable, every request has ended, and all states are equal. Returns counts of what happened.
- *
- * @param breach a duty that the hosts neglect
  */
-export async function simulate(seed: number, breach?: Breach): Promise<Record<string, number>> {
+export async function simulate(seed: number, { breach, onHosts }: Options = {}): Promise<Record<string, number>> {
   const random = new Random(seed)
   const replicas = seed & 1 ? 3 : 5
   const engineOf = () => (seed & 2 ? loadEngine({ replicas }) : new ReferenceEngine(replicas))
@@ -42,6 +47,7 @@ export async function simulate(seed: number, breach?: Breach): Promise<Record<st
   const engines = await Promise.all(Array.from({ length: replicas }, engineOf))
   const cluster = new Cluster(engines, { ...limits, outageMs: random.pick([500, 2500]) }, random)
   const { hosts, time, applied } = cluster
+  onHosts?.(hosts)
   const clients = new Clients(cluster)
   const erasures = breach === 'no rejoin' ? 0.01 : random.pick([0, 0.003, 0.01])
   const faults = new Faults(cluster, breach)

@@ -3,10 +3,18 @@
  * JSON; exits with 1 if it found something, with 0 if the time ended first.
  */
 import { parseArgs } from 'node:util'
+import { conformMixed, conformStories } from '../../proof/conformance/consensus/runs.ts'
 import { Nonconformance } from '../../proof/conformance/nonconformance.ts'
+import { conformRawNode, conformRelay, conformSimulation } from '../../proof/conformance/order/runs.ts'
 
 /** Each kind of run records the run of a seed, and throws `Nonconformance` if its model refuses that. */
-const RUNS = {} satisfies Record<string, (seed: number) => unknown>
+const RUNS = {
+  core: conformMixed,
+  'core-stories': () => conformStories(),
+  relay: conformRelay,
+  'raw-node': conformRawNode,
+  simulator: conformSimulation,
+} satisfies Record<string, (seed: number) => unknown>
 
 export type Runs = keyof typeof RUNS
 

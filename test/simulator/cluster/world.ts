@@ -18,6 +18,7 @@ import { SweepWatch } from '../checks/sweep-watch.ts'
 import { TimeWatch } from '../checks/time-watch.ts'
 import { Violation } from '../checks/violation.ts'
 import { Counters } from '../counters.ts'
+import type { Fault } from '../faults/fault-plan.ts'
 import type { Sabotage } from '../faults/sabotage.ts'
 import { Operator } from '../operations/operator.ts'
 import { type Binaries, binariesOf } from '../operations/upgrades.ts'
@@ -66,6 +67,8 @@ export class World {
   healed = false
   /** Called when a replica reaches a stage of a membership change. */
   onStage: (replica: SimulatedReplica, stage: Stage) => void = () => {}
+  /** Called before a planned fault is injected. */
+  onFault: (fault: Fault) => void = () => {}
   /** Called when a process of a replica is about to start. */
   onRun: (run: ReplicaRun) => void = () => {}
   /** Called when a process begins to take part in an epoch. */

@@ -38,6 +38,7 @@ export class Faults {
       this.#world.time.after(fault.atMs, () => {
         if (this.#world.healed) return
         this.#world.happened(`fault ${fault.kind}`, 'replica' in fault ? fault.replica : '')
+        this.#world.onFault(fault)
         if (!this.#strike(fault)) return
         this.#world.counters.add(`fault ${fault.kind}`)
         this.#world.timeWatch?.struck(fault)
