@@ -7,6 +7,8 @@ import type { Solver } from './solver.ts'
 /** The search gives each sort one member, then two, and so on. */
 const MAX_SIZE = 4
 
+const LINE_LENGTH = 110
+
 /** A constant that equals one entry of a function, so that the solver reports its value. */
 interface Probe {
   constant: string
@@ -45,35 +47,59 @@ function probesOf({ functions }: Problem, sizes: Sizes): Probe[] {
   return entries.map((entry, at) => ({ ...entry, constant: `probe%${at}` }))
 }
 
-function describe(probes: Probe[], values: Map<string, string>): string[] {
-  const show = (term: string) => (values.get(term) ?? term).replace(/^\(- (\d+)\)$/, '-$1').replace('.', '')
-  const entries = new Map<string, string>()
-  for (const { constant, of, args } of probes) {
-    const [first, second] = args.map(show)
-    const place = args.length === 0 ? of.label : `${of.label}(${args.map(show).join(', ')})`
-    entries.set(of.symbol === 'member' ? `${first} in ${second}` : place, show(constant))
-  }
-  const names = new Set(probes.filter(({ args }) => args.length === 0).map(({ of }) => of.label))
-  const sections = { Values: [] as string[], 'State (all else is false)': [] as string[], Changes: [] as string[] }
-  for (const [place, value] of entries) {
-    if (place.includes("'")) {
-      if (entries.get(place.replace("'", '')) !== value) sections.Changes.push(`${place} = ${value}`)
-    } else if (names.has(place)) sections.Values.push(`${place} = ${value}`)
-    else if (value !== 'false')
-      sections['State (all else is false)'].push(value === 'true' ? place : `${place} = ${value}`)
-  }
-  return Object.entries(sections).flatMap(([title, items]) => (items.length === 0 ? [] : [`${title}:`, ...wrap(items)]))
+/** One entry of a function, as a counterexample prints it. */
+interface Entry {
+  label: string
+  place: string
+  value: string
 }
 
-/** Indented lines. Each function begins a new one. */
+function describe(probes: Probe[], values: Map<string, string>): string[] {
+  const show = (term: string) => (values.get(term) ?? term).replaceAll(/[.() ]/g, '')
+  const byPlace = new Map<string, Entry>()
+  for (const { constant, of, args } of probes) {
+    const shown = args.map(show)
+    const applied = args.length === 0 ? of.label : `${of.label}(${shown.join(', ')})`
+    const place = of.symbol === 'member' ? shown.join(' in ') : applied
+    byPlace.set(place, { label: of.label, place, value: show(constant) })
+  }
+  const entries = [...byPlace.values()]
+  const before = entries.filter(({ label }) => !label.endsWith("'"))
+  const after = entries.filter(({ label }) => label.endsWith("'"))
+  const constants = before.filter(({ label, place }) => place === label)
+  const functions = new Set(before.filter((entry) => !constants.includes(entry)).map(({ label }) => label))
+  const state = [...functions].flatMap((name) => wrap(summary(before.filter(({ label }) => label === name))))
+  const changes = after.filter(({ place, value }) => byPlace.get(place.replace("'", ''))?.value !== value)
+  return [
+    ...section('Values', wrap(constants.map(equation))),
+    ...section('State (all else is false)', state),
+    ...section('Changes', changes.map(equation)),
+  ]
+}
+
+function equation({ place, value }: Entry): string {
+  return `${place} = ${value}`
+}
+
+/** Where a relation holds; or the values of a function, and only one if all are equal. */
+function summary(entries: Entry[]): string[] {
+  const { label, value } = entries[0]!
+  if (value === 'true' || value === 'false') {
+    return entries.filter((entry) => entry.value === 'true').map(({ place }) => place)
+  }
+  const isUniform = entries.length > 1 && entries.every((entry) => entry.value === value)
+  return isUniform ? [`${label}(...) = ${value}`] : entries.map(equation)
+}
+
+function section(title: string, lines: string[]): string[] {
+  return lines.length === 0 ? [] : [`${title}:`, ...lines.map((line) => `  ${line}`)]
+}
+
 function wrap(items: string[]): string[] {
   const lines: string[] = []
-  const functionOf = (item = '') => /(\w+'?)\(/.exec(item)?.[1]
   for (const item of items) {
-    const last = lines.at(-1)
-    const fits = last !== undefined && functionOf(last) === functionOf(item) && last.length + item.length < 110
-    if (fits) lines[lines.length - 1] += `, ${item}`
-    else lines.push(`  ${item}`)
+    const fits = lines.length > 0 && lines.at(-1)!.length + item.length < LINE_LENGTH
+    lines.push(fits ? `${lines.pop()}, ${item}` : item)
   }
   return lines
 }

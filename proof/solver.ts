@@ -20,7 +20,9 @@ export interface Solver {
 /** @param timeoutSeconds for each problem */
 export async function openZ3(timeoutSeconds: number): Promise<Solver> {
   const { init, killThreads }: typeof import('z3-solver') = createRequire(import.meta.url)('z3-solver')
-  const { Z3, em } = await init()
+  // A thread that ends while the solver is closed makes Emscripten print a warning that means nothing.
+  const printErr = (line: string) => line.includes('from terminated worker') || console.error(line)
+  const { Z3, em } = await init({ printErr })
   Z3.global_param_set('timeout', String(timeoutSeconds * 1000))
   async function check(text: string, seed = 0): Promise<Outcome> {
     Z3.global_param_set('smt.random_seed', String(seed))

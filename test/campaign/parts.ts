@@ -65,6 +65,15 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/mutants/']), { program: 'test/mutants/main.ts', args: [] }],
   },
   {
+    name: 'proof',
+    summary: 'the proofs of the models with cvc5, and through the translator of mypyvy if MYPYVY names a checkout',
+    steps: [
+      { program: 'proof/main.ts', args: ['--cvc5', '--seeds', '1'] },
+      tests(['--tiers', 'campaign', 'test/proof/quorums']),
+      { program: 'test/proof/mypyvy/main.ts', args: [] },
+    ],
+  },
+  {
     name: 'chaos',
     summary: 'real clusters under faults, without and with membership changes',
     steps: [

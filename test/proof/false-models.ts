@@ -67,6 +67,7 @@ export const FALSE_MODELS: FalseModel[] = [
   ['an axiom reads a variable', 'reads the variable on',
     `${LIGHT} def lit(p) = on(p)  axiom a: !lit(P)  theorem t: !on(P)`],
   ['the initial state uses a hint', 'a initially', `${LIGHT} invariant a: on(P) by c  invariant c: on(P) by a`],
+  ['a hint is a contradiction', 'a initially', 'invariant a: false by c  invariant c: false by a'],
 
   // Capture and quantifiers.
   ['a bound variable named a', 'dark after light',
