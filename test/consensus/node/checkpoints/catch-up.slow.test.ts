@@ -282,7 +282,8 @@ const WITH_PREVIOUS: Histories = {
   'a partition in which nothing was journaled since the previous checkpoint': async (trio) => {
     let putBack = () => {}
     await leaveBehind(trio, LONG, async () => {
-      await until(() => coreOf(trio).executed.prefix(0) === trio.member(0).member.core.executed.prefix(0), 'the writes')
+      const executedBy = (id: number) => trio.member(id).member.core.executed.vector[0]
+      await until(() => executedBy(LAGGARD) === executedBy(0), 'the writes')
       isolate(trio)
       await until(() => !coreOf(trio).hasQuorum, 'the laggard to notice the partition')
       putBack = await takeLingering(trio)
