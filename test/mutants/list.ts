@@ -1,4 +1,5 @@
 import type { Mutant } from './mutant.ts'
+import { CONFORMANCE } from './protocol/conformance.ts'
 import { DURABILITY } from './protocol/durability.ts'
 import { EPOCH_RULES } from './protocol/epochs.ts'
 import { FAILURE_FREE } from './protocol/failure-free.ts'
@@ -41,6 +42,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...THRIFTY,
   ...TRANSFERS,
   ...TRUNCATION,
+  ...CONFORMANCE,
   ...RAW_NODE,
   ...CHECKPOINTS,
   ...STATE_TRANSFER,

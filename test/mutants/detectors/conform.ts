@@ -3,14 +3,13 @@
  * JSON; exits with 1 if it found something, with 0 if the time ended first.
  */
 import { parseArgs } from 'node:util'
-import { conformMixed, conformStories } from '../../proof/conformance/consensus/runs.ts'
+import { conformMixed } from '../../proof/conformance/consensus/runs.ts'
 import { Nonconformance } from '../../proof/conformance/nonconformance.ts'
 import { conformRawNode, conformRelay, conformSimulation } from '../../proof/conformance/order/runs.ts'
 
 /** Each kind of run records the run of a seed, and throws `Nonconformance` if its model refuses that. */
 const RUNS = {
   core: conformMixed,
-  'core-stories': () => conformStories(),
   relay: conformRelay,
   'raw-node': conformRawNode,
   simulator: conformSimulation,

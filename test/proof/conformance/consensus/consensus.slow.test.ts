@@ -18,7 +18,7 @@ const FIXED_RUNS: Record<Generator, number> = {
   rough: 100,
 }
 
-/** The fresh runs of each generator. Above 1, `EPAXOS_VOLUME=N npm test -- conformance/consensus` makes 510 N in all. */
+/** The fresh runs of each generator. `EPAXOS_VOLUME=4 npm test -- conformance/consensus` makes 2,040 in all. */
 const FRESH_RUNS = rounds(reduced(85, 25))
 
 const SIZES = [1, 2, 3, 4, 5, 6, 7, 8, 9].map(sizeOf)

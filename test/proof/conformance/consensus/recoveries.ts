@@ -106,7 +106,7 @@ export class Recoveries {
     ]
   }
 
-  /** Takes the first rule that has the wanted effect. If none has, the error says why one of each action was refused. */
+  /** Takes the first rule that has the wanted effect. If none has, the error gives a refusal for each action. */
   #takeAny(x: string, b: number, rules: readonly Rule[], isWanted: () => boolean, problem: string): void {
     const refusals = new Map<string, string>()
     for (const [action, ...args] of rules) {

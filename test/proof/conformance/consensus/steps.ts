@@ -68,7 +68,7 @@ export class Steps {
     if (refusal !== null) throw new Nonconformance(refusal)
   }
 
-  /** Takes the step if the model permits it, and `isWanted` holds after it. Returns null then, and otherwise why not. */
+  /** Takes the step and returns null if the model permits it, and `isWanted` holds after it. Otherwise says why. */
   attempt(action: string, args: readonly Value[], isWanted?: () => boolean): string | null {
     const refusal = this.#machine.attempt(action, args, isWanted)
     this.reach(action, refusal === null)
