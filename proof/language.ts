@@ -5,7 +5,7 @@ export interface Variable {
   sort: string
 }
 
-/** How tightly each infix operator binds. Only `->` groups to the right, and comparisons do not group at all. */
+/** How tightly each infix operator binds. Only `->` groups to the right, and comparisons and `<->` not at all. */
 const LEVELS = {
   '<->': 1,
   '->': 2,
@@ -119,7 +119,7 @@ export interface Model {
 /** A text that is not in the language, or that breaks a rule of strictness. */
 export class ModelError extends Error {}
 
-/** What a `count` or a `bound` may name without a declaration: four integers, and the size of a set. */
+/** What a `count` or a `bound` may name without a declaration: four natural numbers, and the size of a set. */
 export const COUNTING_NAMES = ['n', 'f', 'e', 'e2', 'size']
 
 /** Whether an unbound variable of this name means "for all". */
@@ -154,8 +154,9 @@ interface Token {
   start: number
 }
 
+/** A line break that an editor may not show is a token, which nothing accepts, because it would end a comment. */
 function tokensOf(text: string): Token[] {
-  const matches = text.matchAll(/#.*|<->|->|:=|!=|<=|>=|\w+|\S/g)
+  const matches = text.matchAll(/#.*|<->|->|:=|!=|<=|>=|\w+|\S|\r(?!\n)|[\u2028\u2029]/g)
   return Array.from(matches, (match) => ({ text: match[0], start: match.index })).filter(({ text }) => text[0] !== '#')
 }
 
@@ -258,7 +259,7 @@ class Parser {
     for (let level = this.#level(); level >= least; level = this.#level()) {
       const operator = this.#tokens[this.#at++]!.text as Infix
       left = { kind: 'operation', operator, args: [left, this.#expression(operator === '->' ? level : level + 1)] }
-      if (level === COMPARISON && this.#level() === COMPARISON) this.#fail('a chain of comparisons')
+      if ((level === COMPARISON || operator === '<->') && this.#level() === level) this.#fail('a chain of comparisons')
     }
     return left
   }

@@ -1,6 +1,7 @@
 /** `npm run prove`: proves the theorems of both models. Exits with 1 unless every obligation is proved. */
 import { Command, InvalidArgumentError } from 'commander'
 import { counterexample } from './counterexample.ts'
+import { ModelError } from './language.ts'
 import { loadModel, MODEL_NAMES, type ModelName } from './models.ts'
 import { obligationsOf } from './obligations.ts'
 import { prove } from './prove.ts'
@@ -26,13 +27,19 @@ const counts = { passed: 0, failed: 0 }
 try {
   const solver = options.cvc5 ? openCvc5(options.timeout) : z3
   console.log(`${solver.name}, seeds: ${options.seeds}`)
-  for (const name of MODEL_NAMES) await proveModel(name, solver)
+  for (const name of MODEL_NAMES) await proveModel(name, solver).catch((error) => reportRefusal(name, error))
 } finally {
   await z3.close()
 }
 if (options.only !== undefined) console.log('This run is no proof: it leaves out obligations.')
 console.log(`${counts.passed} passed, ${counts.failed} failed`)
 process.exitCode = counts.failed === 0 && counts.passed > 0 ? 0 : 1
+
+function reportRefusal(name: ModelName, error: unknown): void {
+  if (!(error instanceof ModelError)) throw error
+  counts.failed++
+  console.log(`FAILED to read ${name}.model with ${name}.proof: ${error.message}`)
+}
 
 async function proveModel(name: ModelName, solver: Solver): Promise<void> {
   const model = loadModel(name)

@@ -1,7 +1,7 @@
 /** Reads a model with its proof, and joins the model of execution to the theorems of the model of consensus. */
 import { readFileSync } from 'node:fs'
 import { isDeepStrictEqual } from 'node:util'
-import { type Definition, type Model, ModelError, modelOf, parse } from './language.ts'
+import { type Definition, type Expression, type Model, ModelError, modelOf, parse, partsOf } from './language.ts'
 import { checkedModel } from './strict.ts'
 
 export const MODEL_NAMES = ['epaxos', 'order'] as const
@@ -15,9 +15,6 @@ export interface Texts {
 
 /** The theorems of epaxos.model that order.model gets as definitions, so that it assumes exactly what is proved. */
 const IMPORTED = ['Agreement', 'Visibility', 'Validity', 'Known']
-
-/** The definitions that those theorems use, and that both models must therefore give alike. */
-const SHARED = ['covers', 'slow']
 
 /** What each model must state, so that no claim is dropped unnoticed. */
 const THEOREMS: Record<ModelName, string[]> = {
@@ -63,10 +60,17 @@ export function loadModel(name: ModelName, texts = textsOf(name)): Model {
 
 function importsFor(order: Model): Definition[] {
   const consensus = loadModel('epaxos')
-  for (const name of SHARED) {
-    if (isDeepStrictEqual(order.definitions.get(name), consensus.definitions.get(name))) continue
-    throw new ModelError(`the models define ${name} differently`)
+  // An imported theorem is read with the definitions of order.model, so each one that it uses must be the same there.
+  function checkDefinitions(body: Expression): void {
+    for (const part of partsOf(body)) {
+      const used = part.kind === 'name' ? consensus.definitions.get(part.name) : undefined
+      if (used === undefined) continue
+      const isAlike = isDeepStrictEqual(order.definitions.get(used.name), used)
+      if (!isAlike) throw new ModelError(`the models define ${used.name} differently`)
+      checkDefinitions(used.body)
+    }
   }
+  for (const name of IMPORTED) checkDefinitions(consensus.facts.get(name)!.body)
   return IMPORTED.map((name) => ({ kind: 'def', name, params: [], body: consensus.facts.get(name)!.body }))
 }
 

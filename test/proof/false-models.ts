@@ -99,6 +99,9 @@ export const FALSE_MODELS: FalseModel[] = [
 
   // Precedence.
   ['a chain of comparisons', 'a chain of comparisons', 'theorem t: 0 <= B <= 1'],
+  ['a chain of equivalences', 'a chain of comparisons', 'theorem t: false <-> false <-> true'],
+  ['an axiom after a line separator in a comment', 'expected a name', '# note\u2028 axiom a: false\n theorem t: false'],
+  ['a formula after a carriage return in a comment', 'expected a name', 'theorem t: false # note\r | true'],
   ['and before or', 't', 'theorem t: !(true | true & false)'],
   ['not before and', 't', 'theorem t: !false & false'],
   ['arrows to the right', 't', 'theorem t: !(false -> false -> false)'],
@@ -127,6 +130,10 @@ export const FALSE_MODELS: FalseModel[] = [
     `${LIGHT} const odd(p)  axiom a: odd(P)  axiom c: !odd(P) ${DARK}`],
   ['bounds that contradict each other', 'light cannot fire',
     `${LIGHT} bound sizes: n < 0  quorums none: false ${DARK} by none`],
+  ['impossible bounds give a possible fact', 'light cannot fire',
+    `${LIGHT} bound sizes: n < 0  theorem t: P in Q by all`, 'quorums all: P in Q'],
+  ['bounds that allow no replica', 'light cannot fire',
+    `${LIGHT}${SIZES.replace('2 * f + 1', 'f & n = 0')} theorem t: slow(Q) by all`, 'quorums all: slow(Q)'],
   ['a set as a replica', 'expected (node), got (set)', `${LIGHT} theorem t: on(Q)`],
   ['a formula as a number', 'expected (int, int), got (bool, int)', 'theorem t: (0 <= B) <= 1'],
   ['too hard for the solver', 't', 'const g(b): int  axiom up: g(B + 1) > g(B) * g(B)  theorem t: g(0) > 5'],
