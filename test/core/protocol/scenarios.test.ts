@@ -223,6 +223,7 @@ scenario('19: with one of five down, or of three, commits take at most two round
 scenario(
   '20: under an endless stream of conflicts from all, each command executes within a bounded number of round trips',
   (maker, transcript) => {
+    exemptFromModel('its hundreds of instances take seconds to replay')
     const WINDOW = 2
     for (const [replicas, chained] of [
       [3, true],

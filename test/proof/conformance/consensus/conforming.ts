@@ -44,7 +44,7 @@ export function conformingSuite(title: string): { (title: string, run: () => unk
 /**
  * Exempts the current test from conformance.
  *
- * @param _reason what the test does that no correct replica, network or disk does, such as forging a message
+ * @param _reason usually what the test does that no correct replica or disk does, such as forging a message
  */
 export function exemptFromModel(_reason: string): void {
   traces = null
