@@ -100,7 +100,7 @@ export const DURABILITY: readonly Mutant[] = [
         to: '  const executed = context.executed.vector\n',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/announced.test.ts' },
+    detector: { by: 'conformance', runs: 'relay' },
   },
   {
     name: 'a disk reports as durable what arrived during a write',

@@ -1,10 +1,13 @@
-import type { Mutant } from '../mutant.ts'
+import type { Detector, Mutant } from '../mutant.ts'
 
-function mutant(name: string, source: string, from: string, to: string, test = 'seeds.slow'): Mutant {
+const CONFORMANCE: Detector = { by: 'conformance', runs: 'raw-node' }
+
+/** @param by a detector, or the name of a test of `RawNode` */
+function mutant(name: string, source: string, from: string, to: string, by: Detector | string = 'seeds.slow'): Mutant {
   return {
     name: `RawNode: ${name}`,
     patches: [{ file: `core/${source}.ts`, from, to }],
-    detector: { by: 'test', file: `core/raw-node/${test}.test.ts`, isFull: true },
+    detector: typeof by === 'string' ? { by: 'test', file: `core/raw-node/${by}.test.ts`, isFull: true } : by,
   }
 }
 
@@ -33,16 +36,16 @@ export const RAW_NODE: readonly Mutant[] = [
   ),
   mutant('an install refuses the open proposals', 'raw-node', "close('unknown')", "close('refused')", 'raw-node'),
   mutant('the core acts as without a journal', 'raw-epoch', 'isJournaled: true', 'isJournaled: false'),
-  mutant('a replay executes only at its end', 'raw-epoch', '      this.#executeReplayed()\n', ''),
+  mutant('a replay executes only at its end', 'raw-epoch', '      this.#executeReplayed()\n', '', CONFORMANCE),
   mutant(
     'a replay executes the commits of its snapshot with the first record',
     'raw-epoch',
     'this.#executeReplayed()\n    for',
     'for',
-    'replay.slow',
+    CONFORMANCE,
   ),
   mutant('a replay executes after a rollover', 'raw-epoch', 'if (this.isClosed) return', '', 'replay.slow'),
-  mutant('instances execute after a rollover', 'raw-epoch', 'if (closes) return', 'if (closes)'),
+  mutant('instances execute after a rollover', 'raw-epoch', 'if (closes) return', 'if (closes)', CONFORMANCE),
   mutant(
     'a snapshot omits the votes',
     'raw-node',

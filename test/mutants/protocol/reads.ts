@@ -73,7 +73,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         to: 'Math.max(waiting.slot, executed + 1, last)',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/reads/reads.test.ts' },
+    detector: { by: 'conformance', runs: 'relay' },
   },
   {
     name: 'a read does not wait for the execution of what is committed',

@@ -49,7 +49,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: 'instance.comNumber',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/announced.test.ts' },
+    detector: { by: 'conformance', runs: 'relay' },
   },
   {
     name: 'the floor counts only members that are up',

@@ -84,7 +84,7 @@ export const CHECKPOINTS: readonly Mutant[] = [
     patches: [
       { file: 'consensus/node/checkpoints/restore.ts', from: 'journal.scan(after + 1)', to: 'journal.scan(after + 2)' },
     ],
-    detector: bySimulator,
+    detector: { by: 'conformance', runs: 'simulator' },
   },
   {
     name: 'a restart without its checkpoint is a new replica',
