@@ -4,7 +4,7 @@ import type { World } from '../../../simulator/cluster/world.ts'
 import type { Fault } from '../../../simulator/faults/fault-plan.ts'
 import { Recording } from './recording.ts'
 
-/** The model assumes that no disk is copied or damaged. */
+/** The model assumes that no disk is copied or corrupt. */
 export const UNMODELLED: readonly Fault['kind'][] = ['copyBeside', 'copyBack', 'corruptJournal', 'corruptCheckpoint']
 
 /** Records the members of a simulated cluster, up to the first fault that the model does not have. */
