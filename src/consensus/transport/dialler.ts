@@ -128,6 +128,8 @@ export class Dialler {
   #reported = ''
   /** The current redial delay must not be shortened. */
   #fixedDelay = false
+  /** Whether {@link hurry} has shortened a delay before. */
+  #wasHurried = false
   /** A source address that did not lead to the peer, as behind NAT. It is skipped until a dial without it fails too. */
   #failedSource = ''
   #onClosed: (() => void) | null = null
@@ -220,7 +222,11 @@ export class Dialler {
     return address === '' ? this.#options : { ...this.#options, lookup: preferring(address, this.#options.lookup) }
   }
 
-  /** The peer is up: shortens the redial delay, or restarts a dial that may be waiting for a dead address. */
+  /**
+   * The peer is up: shortens the redial delay, or restarts a dial that may be waiting for a dead address. The first
+   * time there is no delay: a peer that starts an epoch later has closed this link, and clients wait for it. Without a
+   * delay after that, two replicas that reject each other's welcome would redial in a tight loop.
+   */
   hurry(): void {
     const link = this.#link
     if (link?.remoteAddress() === '' && !['', link.source].includes(this.#usableSource)) {
@@ -230,7 +236,8 @@ export class Dialler {
     if (this.#cancelRedial === null || this.#fixedDelay) return
     this.#cancelRedial()
     this.#backoff.reset()
-    this.#redial(this.#backoff.pause())
+    this.#redial(this.#wasHurried ? this.#backoff.pause() : 0)
+    this.#wasHurried = true
   }
 
   drop(): void {

@@ -43,6 +43,8 @@ interface Outgoing {
   up: boolean
   /** The next or current pause must last {@link AGAIN_MS}. */
   again: boolean
+  /** Whether a link from the peer has shortened a pause before. */
+  wasHurried: boolean
   /** The current pause. */
   pause: object | null
 }
@@ -230,7 +232,7 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
 
   #newOutgoing(peer: number, address: string, as: number): Outgoing {
     const backoff = new Backoff(this.#network.options.random)
-    return { peer, address, as, backoff, link: null, up: false, again: false, pause: null }
+    return { peer, address, as, backoff, link: null, up: false, again: false, wasHurried: false, pause: null }
   }
 
   /** Closes the link to a peer that is no longer dialled; no events of it are reported afterwards. */
@@ -388,12 +390,13 @@ export class MemoryTransport implements Transport, LinkEnds, NetworkEnd {
     })
   }
 
-  /** Shortens the current backoff to the minimum, because the peer is known to be up. */
+  /** Shortens the current backoff, because the peer is known to be up; see `Dialler.hurry`. */
   #hurry(peer: number): void {
     const outgoing = this.#outgoing.get(peer)
     if (outgoing === undefined || outgoing.pause === null || outgoing.again) return
     outgoing.backoff.reset()
-    this.#pause(outgoing, outgoing.backoff.pause())
+    this.#pause(outgoing, outgoing.wasHurried ? outgoing.backoff.pause() : 0)
+    outgoing.wasHurried = true
   }
 
   #giveUp(link: MemoryLink, why: string): false {

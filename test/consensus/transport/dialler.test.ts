@@ -382,7 +382,7 @@ test('a peer that links to this replica is dialled at once', async () => {
       const seenThere = new Observer()
       await other.start(seenThere)
       await until(() => seenThere.linked.has(0), "the peer's link")
-      await time.pass(FIRST_PAUSE_MS)
+      await time.pass(1)
       await until(() => seen.linked.has(1), 'the link back')
       await other.close()
     },
