@@ -65,6 +65,7 @@ export class WatchedMember {
     this.#watched = this.#watcher.startRun(this.#of.row, core, this.#of.isOwn)
     this.#watchState(core, this.#watched)
     this.#watchFullForwarding(this.#parts)
+    this.#watchMessages(this.#parts)
     const batchToExecute = core.batchToExecute.bind(core)
     let [instance, copies] = [{ epoch: this.members.epoch, row: 0, slot: 0 }, 0]
     const { forwarder } = this.#parts.proposals.proposer
@@ -124,6 +125,22 @@ export class WatchedMember {
 
   checkAll(): void {
     this.#watched?.checkAll()
+  }
+
+  /**
+   * Promises are judged when a message is made, not when it leaves. A vote that waits for its link may leave after a
+   * later promise to another peer, as it may arrive after one on a slow network.
+   */
+  #watchMessages({ frames }: Member): void {
+    const add = frames.add.bind(frames)
+    frames.add = (messages) => {
+      for (const { to, message } of messages) {
+        if (message.type === MessageType.heartbeat || !isCoreMessage(message)) continue
+        if ('row' in message) this.#watched?.touch(message.row, message.slot)
+        this.#said.push({ from: this.#of.row, to, message })
+      }
+      add(messages)
+    }
   }
 
   #watchFullForwarding({ steering, core, proposals }: Member): void {
@@ -263,7 +280,6 @@ export class WatchedMember {
     if ('row' in message) this.#watched?.touch(message.row, message.slot)
     this.#world.happened('sends', this.#of.id, to, message)
     if (this.#lags(message)) this.#world.counters.add('votes of members that lag beyond the reach')
-    this.#said.push({ from: this.#of.row, to, message })
     this.#of.said(message)
   }
 

@@ -260,10 +260,13 @@ export class EpochRunner {
     const previous = this.node.member
     const { members } = this.node.identity as MemberIdentity
     const keepsTime = previous !== null && haveSameMembers(previous.options.identity.members, members)
+    const staysReady = sessions !== null && previous?.readiness.hasPassed === true
     const member: Member = new Member({
       ...this.#options,
       ...this.shared,
       time: keepsTime ? previous.time : undefined,
+      // After a longer change, the clients may have failed over, as in an outage.
+      presumedReadyUntilMs: ((staysReady ? this.#changeMs : null) ?? Number.NEGATIVE_INFINITY) + OUTAGE_SILENCE_MS,
       transport: this.#links.ofMember,
       engine,
       startNonce,
@@ -322,6 +325,7 @@ export class EpochRunner {
       this.node.member = this.#make(engine, nonceOf(this.#options, members.epoch), sessions)
       if (this.node.isClosing) return
       await this.node.member.start()
+      this.node.member.frames.awaitLinks(clock)
     } else await this.#leave(nonceOf(this.#options, members.epoch))
     logger.info({ epoch: members.epoch, members: members.members.map(({ id }) => id) }, 'new membership epoch started')
     if (this.node.isClosing) return

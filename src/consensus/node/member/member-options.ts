@@ -114,6 +114,8 @@ export interface MemberOptions extends NodeOptions, SharedParts {
   readonly sessions: SessionRegistry | null
   /** The agreed time of the previous epoch, if that had the same members. */
   readonly time?: AgreedTime | undefined
+  /** See `ReadinessOptions.presumedUntilMs`. */
+  readonly presumedReadyUntilMs: number
   readonly transport: MemberTransport
   readonly listener: MemberListener
   /** Called when a membership change has closed the epoch. */

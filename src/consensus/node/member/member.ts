@@ -212,6 +212,7 @@ export class Member implements ServingParts, LongCommandListener {
     this.readiness = new Readiness({
       ...parts,
       lag: this.lag,
+      presumedUntilMs: options.presumedReadyUntilMs,
       proposals: this.proposals,
       drawHashKey: () => createHmac('sha256', options.startNonce).update('hash key').digest(),
       suspended: () => this.state.isSuspended || this.executor.paused || this.core.isOutvoted,
@@ -717,6 +718,7 @@ export class Member implements ServingParts, LongCommandListener {
     const row = rowOf(this.options.identity.members, peer)
     this.core.advance(this.options.clock.now())
     this.core.linkUp(row)
+    this.frames.linkUp(row)
     this.transfers.reset(row)
     this.time.linked(row)
     this.options.notices.linked(row, true)

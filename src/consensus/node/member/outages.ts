@@ -11,6 +11,7 @@ import type { Proposals } from '../clients/writes/proposals.ts'
 import type { LongCommands } from './long-commands.ts'
 import type { MemberOptions } from './member-options.ts'
 import type { MemberStateView } from './member-state.ts'
+import type { PeerFrames } from './outgoing.ts'
 
 /** A longer gap between two turns, apart from long work, means that the process was paused, as by SIGSTOP. */
 export const STALL_MS = 1000
@@ -24,6 +25,7 @@ interface OutageParts {
   readonly core: CoreHandle
   readonly executor: Executor
   readonly longCommands: LongCommands
+  readonly frames: Pick<PeerFrames, 'discardKept'>
   readonly proposals: Proposals
   readonly readiness: Pick<Readiness, 'restart'>
   readonly time: Pick<AgreedTime, 'abandon'>
@@ -78,6 +80,7 @@ export class Outages implements TurnPart {
   /** Begins an outage, and withdraws the writes of the clients that may fail over. */
   #giveUpClients(message: string): void {
     const { proposals, timeHold } = this.#member
+    this.#member.frames.discardKept()
     this.#begin()
     proposals.proposer.withdraw()
     proposals.abandonRemote(message)
@@ -94,6 +97,7 @@ export class Outages implements TurnPart {
     const isHeard = core.peers.countHeard(nowMs - OUTAGE_SILENCE_MS) >= core.quorums.slow
     if (isHeard && mayCommit) this.#contact = 'serving'
     if (isHeard && nowMs - this.#stuckSinceMs < OUTAGE_MS) return
+    this.#member.frames.discardKept()
     proposals.proposer.withdraw()
     if (this.#contact === 'starting') return
     if (this.#contact === 'serving') this.#begin()

@@ -4,8 +4,10 @@ import { sealedFrames, unsealed } from '../../../core/codec/frame.ts'
 import type { DropReason, Effects } from '../../../core/protocol/effects.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import { type AnyMessage, hasBatch, isInstanceMessage, MessageType } from '../../../core/protocol/messages.ts'
-import { addVote, type Votes } from '../../../core/protocol/quorums.ts'
+import { addVote, hasVote, type Votes } from '../../../core/protocol/quorums.ts'
 import type { MemberRecord } from '../../../core/protocol/records.ts'
+import { OUTAGE_MS } from '../../../core/protocol/timing.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { Journal } from '../../storage/journal.ts'
 import type { LinkDrop, Transport } from '../../transport/transport.ts'
 import type { Logger } from '../base/logger.ts'
@@ -100,6 +102,11 @@ export class PeerFrames {
   readonly #partBytes: number[]
   /** The size of the messages since the last one with a batch, by row. A shorter send queue holds no batch. */
   readonly #bytesSinceBatch: number[]
+  /** The peers whose messages are kept; see {@link awaitLinks}. */
+  #awaited: Votes = 0
+  /** The peers that have had a link. */
+  #linked: Votes = 0
+  #isOverdue = () => false
   /** The messages with a batch that were not sent, because their link was full. */
   omitted = 0
 
@@ -133,6 +140,40 @@ export class PeerFrames {
   }
 
   /**
+   * Keeps the messages for each peer until its first link is up, for at most `OUTAGE_MS`. A new epoch proposes before
+   * it has links, and the core resends a lost message only after hundreds of ms. To the peer, this is a slow network.
+   * Heartbeats are not kept: their timestamps would distort the round trips.
+   */
+  awaitLinks(clock: Pick<Clock, 'now'>): void {
+    const endMs = clock.now() + OUTAGE_MS
+    this.#isOverdue = () => clock.now() >= endMs
+    this.#awaited = this.#parts.reduce((rows, _, row) => addVote(rows, row), 0)
+  }
+
+  /** Lets the next {@link send} pass on what was kept for a peer. */
+  linkUp(row: number): void {
+    this.#linked = addVote(this.#linked, row)
+  }
+
+  /** Discards the messages that were kept for these peers, by default for all, and keeps no further ones. */
+  discardKept(rows: Votes = this.#awaited): void {
+    for (const row of this.#parts.keys()) {
+      if (!hasVote(rows, row)) continue
+      this.#parts[row] = []
+      this.#partBytes[row] = 0
+    }
+    this.#awaited &= ~rows
+  }
+
+  #reviewKept(): void {
+    if (this.#isOverdue()) return this.discardKept()
+    this.#awaited &= ~this.#linked
+    for (const [row, bytes] of this.#partBytes.entries()) {
+      if (hasVote(this.#awaited, row) && bytes > this.#linkBytes) this.discardKept(addVote(0, row))
+    }
+  }
+
+  /**
    * Adds messages to the frames of this turn. Encodes each message once, however many receivers it has. A peer whose
    * link is full gets no batches or footprints, and requests them later. Its other messages are still sent, so they
    * could keep the link full forever: a batch always passes if no other one is queued.
@@ -143,6 +184,7 @@ export class PeerFrames {
     for (const { to, message: given } of messages) {
       const message = isInstanceMessage(given) ? this.#options.transfers.route(to, given, this.#bulkRoomBytes) : given
       if (message === null) continue
+      if (message.type === MessageType.heartbeat && hasVote(this.#awaited & ~this.#linked, to)) continue
       if (message.type === MessageType.batchFootprint && this.unsentBytes(to) > this.#mainRoomBytes(to)) continue
       const isBatch = hasBatch(message)
       const bytesSinceBatch = this.#bytesSinceBatch[to] as number
@@ -178,9 +220,10 @@ export class PeerFrames {
     const { transport, members } = this.#options
     let last: Uint8Array[] = []
     let frames: Uint8Array[] = []
+    if (this.#awaited !== 0) this.#reviewKept()
     for (let row = 0; row < this.#parts.length; row++) {
       const parts = this.#parts[row] as Uint8Array[]
-      if (parts.length === 0) continue
+      if (parts.length === 0 || (this.#awaited !== 0 && hasVote(this.#awaited, row))) continue
       if (!areSame(parts, last)) frames = sealedFrames(parts, members.epoch, FRAME_BYTES)
       last = parts
       const { id } = members.members[row] as MemberInfo

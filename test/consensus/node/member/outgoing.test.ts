@@ -13,6 +13,7 @@ import {
   MessageType,
   Mode,
 } from '../../../../src/core/protocol/messages.ts'
+import { OUTAGE_MS } from '../../../../src/core/protocol/timing.ts'
 import { members } from '../../../support/clusters/members.ts'
 
 const test = suite('frames of a turn')
@@ -31,7 +32,7 @@ function sent(messages: readonly Envelope[]): Map<number, Uint8Array[]> {
   return got
 }
 
-function framesTo(send: (peer: number, frame: Uint8Array) => void): PeerFrames {
+function framesTo(send: (peer: number, frame: Uint8Array) => void, linkBytes = () => 1 << 30): PeerFrames {
   const transport = {
     send(peer: number, frame: Uint8Array) {
       send(peer, frame)
@@ -44,6 +45,7 @@ function framesTo(send: (peer: number, frame: Uint8Array) => void): PeerFrames {
     transfers,
     members: members(3),
     behindBytes: 1000,
+    linkBytes,
     drops: { add: () => assert.unreachable() },
   })
 }
@@ -55,6 +57,42 @@ function slotsOf(frames: readonly Uint8Array[] = []): number[] {
     reader.receive(0, frame, (_, message: AnyMessage) => slots.push((message as AcceptOk).slot))
   return slots
 }
+
+/** Returns the frames of a new epoch, its clock, and a turn that returns the slots which peer 1 has got so far. */
+function awaitingLinks(linkBytes?: () => number) {
+  const got: Uint8Array[] = []
+  const frames = framesTo((peer, frame) => peer === 1 && got.push(frame), linkBytes)
+  const clock = { ms: 0, now: () => clock.ms }
+  frames.awaitLinks(clock)
+  const turn = (...slots: number[]) => {
+    frames.add(slots.map((slot) => ({ to: 1, message: acceptOk(slot) })))
+    frames.send()
+    return slotsOf(got)
+  }
+  return { frames, clock, turn }
+}
+
+test('the messages of a new epoch wait for their link, in order and without heartbeats', () => {
+  const { frames, turn } = awaitingLinks()
+  frames.add([{ to: 1, message: { type: MessageType.heartbeat } as AnyMessage }])
+  frames.linkUp(2)
+  assert.equal(turn(1, 2), [])
+  frames.linkUp(1)
+  assert.equal(turn(3), [1, 2, 3])
+})
+
+test('they are discarded after a second, or above the limit of the link', () => {
+  for (const [ms, linkBytes] of [
+    [OUTAGE_MS, 1000],
+    [0, 1],
+  ] as const) {
+    const { frames, clock, turn } = awaitingLinks(() => linkBytes)
+    turn(1)
+    clock.ms = ms
+    frames.linkUp(1)
+    assert.equal([turn(), turn(2), frames.queuedBytes], [[], [2], 0])
+  }
+})
 
 test('peers that get the same messages get the same frame, made once', () => {
   const [first, second] = [acceptOk(1), acceptOk(2)]

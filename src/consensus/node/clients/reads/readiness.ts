@@ -89,7 +89,12 @@ export class Freshness implements TurnPart {
 /** Each row waits this much longer than the previous one before it proposes a hash key, to avoid conflicts. */
 const HASH_KEY_STAGGER_MS = 100
 
+/** How long the readiness check may take while the replica is presumed ready. */
+const PRESUMED_CHECK_MS = 1000
+
 interface ReadinessOptions extends PartOptions {
+  /** Until when the replica may serve clients without having passed the check, in ms; minus infinity for never. */
+  readonly presumedUntilMs: number
   readonly lag: { readonly isLagging: boolean }
   readonly proposals: Pick<Proposals, 'submitEmpty' | 'submitAlone'>
   /** Returns at least 8 bytes that no client can guess. */
@@ -108,6 +113,9 @@ interface ReadinessOptions extends PartOptions {
  *
  * In a new cluster, the trial write carries the key of `StateMachine.hashing`, and is a barrier. So a ready replica has
  * executed the key, and every command that it proposes follows the key on all replicas.
+ *
+ * A replica that was ready, and has closed the previous epoch itself, has missed nothing of it. It is presumed ready as
+ * soon as it has a quorum, while the check runs.
  */
 export class Readiness implements TurnPart {
   readonly #options: ReadinessOptions
@@ -117,9 +125,16 @@ export class Readiness implements TurnPart {
   /** When this replica stops waiting for the hash key of another, in ms. */
   #drawMs = 0
   #read: ReadOfAll | null = null
+  #presumedUntilMs: number
 
   constructor(options: ReadinessOptions) {
     this.#options = options
+    this.#presumedUntilMs = options.presumedUntilMs
+  }
+
+  /** Whether the check has succeeded since the last {@link restart}. */
+  get hasPassed(): boolean {
+    return this.#stage === 'done'
   }
 
   /** Called after the journal has been replayed. */
@@ -131,6 +146,7 @@ export class Readiness implements TurnPart {
   restart(): void {
     this.abandon()
     this.#stage = 'begins'
+    this.#presumedUntilMs = Number.NEGATIVE_INFINITY
   }
 
   /** Cancels the running read, because earlier responses of peers are no longer valid. */
@@ -146,13 +162,13 @@ export class Readiness implements TurnPart {
     const { core, lag } = this.#options
     if (core.isDiskHung) return { kind: 'disk hung', text: 'the disk is unresponsive' }
     if (!core.hasQuorum) return { kind: 'no quorum', text: 'no quorum of replicas is connected' }
-    if (this.#stage === 'done') return null
+    if (this.#stage === 'done' || this.#options.clock.now() < this.#presumedUntilMs) return null
     if (!this.#decided) return { kind: 'recovering', text: 'recovering commands from before the restart' }
     return lag.isLagging ? LAGGING : { kind: 'catching up', text: 'catching up' }
   }
 
   get dueMs(): number {
-    return this.reason === null ? Number.POSITIVE_INFINITY : 0
+    return this.#stage === 'done' && this.reason === null ? Number.POSITIVE_INFINITY : 0
   }
 
   /** Starts the readiness check once its preconditions hold. */
@@ -162,6 +178,7 @@ export class Readiness implements TurnPart {
     if (this.#stage !== 'begins' || suspended() || lag.isLagging || !core.bootstrapped) return
     if (core.isDiskHung || !core.hasQuorum || !this.#decided) return
     this.#stage = 'reads'
+    this.#presumedUntilMs = Math.min(this.#presumedUntilMs, clock.now() + PRESUMED_CHECK_MS)
     this.#read = new ReadOfAll(() => {
       this.#read = null
       this.#stage = 'waits'
