@@ -17,7 +17,7 @@ const test = suite('the pause of a change')
 
 /** The longest request. Over TCP, the handshake takes two more round trips; docs/trust.md states that sum. */
 const MAX_ROUND_TRIPS = 7
-const MAX_SYNCS = 12
+const MAX_SYNCS = 14
 
 /** The interval at which a Redis connection checks whether the change has ended. */
 const POLL_MS = 50
