@@ -22,6 +22,23 @@ test('a down member stays a member across any number of rollovers, and rejoins',
     assert.equal([replica.memberId, idsOf(replica)], [world.replicas.indexOf(replica), [0, 1, 2]])
 })
 
+test('the metrics show the catch-up of a member that has missed a rollover', async () => {
+  const world = await bootstrapped(3, { backlogLimitBytes: 20_000 })
+  const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
+  const metricsOf = ({ runner }: Replica) => (runner as EpochRunner).metrics
+  const unload = load(world)
+  two.crash()
+  await reached(world, () => zero.epoch === 1, 'the next epoch')
+  await unload()
+  two.start()
+  await reached(world, () => (two.runner?.metrics.fetchedBytes ?? 0) > 0, 'it shows progress')
+  const { fetchBytes } = metricsOf(two)
+  await reached(world, () => two.ready, 'it is back')
+  assert.ok(fetchBytes > 0 && metricsOf(zero).checkpointSentBytes + metricsOf(one).checkpointSentBytes > 0)
+  assert.equal([metricsOf(two).checkpointsInstalled, metricsOf(two).fetchBytes], [1, 0])
+  assert.is(metricsOf(zero).checkpointsInstalled, 0)
+})
+
 test('there is no rollover while all members are up, or without a limit', async () => {
   for (const [backlogLimitBytes, isDown] of [
     [3000, false],

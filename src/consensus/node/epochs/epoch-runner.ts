@@ -69,6 +69,8 @@ export class EpochRunner {
   /** How often this replica has entered the bootstrap after waiting. */
   #bootstrapAttempts = 0
   #rollovers = 0
+  /** Whether the current epoch was entered through a peer's checkpoint. */
+  #hasFollowed = false
   /** The last epoch that has ended while it served, and when, in ms; null once {@link isChanging} has expired. */
   #changedEpoch = -1
   #changeMs: number | null = null
@@ -125,8 +127,10 @@ export class EpochRunner {
 
   /** The metrics of the current member, or of the last one. */
   get metrics(): MemberMetrics & Pick<Metrics, 'rollovers'> {
-    const { member } = this.node
-    return { ...(member === null ? NO_MEMBER : metricsOf(member)), rollovers: this.#rollovers }
+    const { member, otherEpochs } = this.node
+    const metrics = { ...(member === null ? NO_MEMBER : metricsOf(member)), rollovers: this.#rollovers }
+    metrics.checkpointsInstalled += Number(this.#hasFollowed)
+    return { ...metrics, ...otherEpochs?.transferMetrics(metrics) }
   }
 
   /** The current membership; null for a learner. */
@@ -322,6 +326,7 @@ export class EpochRunner {
       // The directory has left the previous epoch, whose member has ended: nothing needs that state any more.
       if (sessions === null) await inSlices(machine.release(), clock)
       const engine = await this.#makeEngine(members)
+      this.#hasFollowed = sessions === null
       this.node.member = this.#make(engine, nonceOf(this.#options, members.epoch), sessions)
       if (this.node.isClosing) return
       await this.node.member.start()

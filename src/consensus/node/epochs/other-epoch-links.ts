@@ -12,6 +12,7 @@ import {
   type VersionRequired,
 } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { Claim, Identity, Transport } from '../../transport/transport.ts'
 import type { Logger } from '../base/logger.ts'
@@ -103,6 +104,18 @@ export class OtherEpochLinks {
   /** See {@link CheckpointFetcher.waitsFor}; refers to the checkpoint of the later epoch. */
   get waitsFor(): string | null {
     return this.#later?.fetcher.waitsFor ?? null
+  }
+
+  /** Returns the metrics of checkpoint transfers, given those of the transfers within the epoch. */
+  transferMetrics(within: Pick<Metrics, 'checkpointSentBytes' | 'checkpointRequestsDeferred'>): Partial<Metrics> {
+    const sent = {
+      checkpointSentBytes: within.checkpointSentBytes + this.#sender.sentBytes,
+      checkpointRequestsDeferred: within.checkpointRequestsDeferred + this.#sender.notYet,
+    }
+    const progress = this.#later?.fetcher.progress ?? null
+    if (progress === null) return sent
+    const { receivedBytes, bytes, remainingMs } = progress
+    return { ...sent, fetchedBytes: receivedBytes, fetchBytes: bytes, fetchRemainingMs: remainingMs ?? 0 }
   }
 
   /** Called when a peer of another epoch has connected. */
