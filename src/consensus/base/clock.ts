@@ -28,6 +28,6 @@ export interface Clock {
 export type LoopClock = Omit<Clock, 'wall' | 'every'>
 
 /** Resolves after `ms` on the clock. */
-export function pause(clock: Clock, ms: number): Promise<void> {
+export function pause(clock: Pick<Clock, 'after'>, ms: number): Promise<void> {
   return new Promise((resolve) => clock.after(ms, resolve))
 }

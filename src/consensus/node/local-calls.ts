@@ -1,6 +1,6 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type Abortable, type Signals, takeSignal } from '../base/abort.ts'
-import { pause } from '../base/clock.ts'
+import { type Clock, pause } from '../base/clock.ts'
 import { CONSISTENCIES } from '../codec/client-messages.ts'
 import { assertBytes, assertNames, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
@@ -136,7 +136,7 @@ function assertQuery(options: QueryOptions): void {
 const RETRY_MS = 100
 
 /** Returns the function with which a watch polls one replica. The watch waits while the replica is not ready. */
-export function askReplica(replica: Pick<Requests, 'read'>, clock = realClock): WatchPoll {
+export function askReplica(replica: Pick<Requests, 'read'>, clock: Pick<Clock, 'after'> = realClock): WatchPoll {
   return async (group, isOpen) => {
     while (isOpen()) {
       const response = await new Promise<Uint8Array | Exclude<GroupResponse, { outcome: 'done' }>>((resolve) => {

@@ -158,9 +158,9 @@ export class ReplicaService implements Requests {
     return this.#runner.shared.notices.broadcast(notice)
   }
 
-  onBroadcast(listener: BroadcastListener, onLoss: LossListener = () => {}): () => void {
-    const { notice, noticeLoss } = this.#runner.shared.listeners
-    const stops = [notice.add(listener), noticeLoss.add(onLoss)]
+  onBroadcast(listener: BroadcastListener, onLoss: LossListener = () => {}, onRemoval = () => {}): () => void {
+    const { notice, noticeLoss, removal } = this.#runner.shared.listeners
+    const stops = [notice.add(listener), noticeLoss.add(onLoss), removal.add(onRemoval)]
     return () => {
       for (const stop of stops) stop()
     }

@@ -282,9 +282,12 @@ export class RedisPort implements Port, RedisServer {
       for (const connection of this.#connections.values()) connection.hangUp()
     })
     replica.drain.ports.add(this)
-    this.#notices.start(this.#address, (peer, hasEnded) => {
+    const onLoss = (peer: number, hasEnded: boolean) => {
       const clients = this.channels.disconnect('published', hasEnded ? peer : null)
       if (clients > 0) this.#warn({ peer, clients }, 'disconnected subscribers: messages from a peer may be lost')
+    }
+    this.#notices.start(this.#address, onLoss, () => {
+      for (const connection of this.#connections.values()) connection.publishExecuted()
     })
   }
 

@@ -39,13 +39,13 @@ export const WATCHING: readonly Mutant[] = [
   },
   {
     name: 'the token after a resync covers only what the client has seen',
-    patches: [{ file: WATCHES, from: 'seen: united(seen, this.#executedAt(log)),', to: 'seen,' }],
+    patches: [{ file: WATCHES, from: 'seen: united(seen, all.seen)', to: 'seen' }],
     detector,
   },
   {
     name: 'a watch ignores changes that were dropped from the change log',
     patches: [
-      { file: 'consensus/node/clients/watches/change-log.ts', from: '      this.evicted.add(row, slot)\n', to: '' },
+      { file: 'consensus/node/clients/watches/change-log.ts', from: '      span.evicted.add(row, slot)\n', to: '' },
     ],
     detector,
   },

@@ -380,16 +380,16 @@ export interface Requests {
    * Sends a notice to the same front end on all other members, after the protocol messages of this turn. Each member
    * gets it once and in order, through a third member if necessary, or learns of the loss. The limit is
    * {@link MAX_NOTICE_BYTES}; the first byte identifies the front end. Returns false, and sends nothing, once a closing
-   * replica has announced its last notice.
+   * or removed replica has announced its last notice.
    */
   broadcast(notice: Uint8Array): boolean
 
   /**
    * Calls `listener` with each notice that other members {@link broadcast}. The bytes are read-only. Calls `onLoss`
-   * if notices may have been lost, before any later one of their sender. Neither may throw. Returns a function that
-   * unsubscribes.
+   * if notices may have been lost, before any later one of their sender. Calls `onRemoval` when this replica is being
+   * removed, as the last chance to broadcast. None of them may throw. Returns a function that unsubscribes.
    */
-  onBroadcast(listener: BroadcastListener, onLoss?: LossListener): () => void
+  onBroadcast(listener: BroadcastListener, onLoss?: LossListener, onRemoval?: () => void): () => void
 
   /** Calls `listener` when a server should flush its buffered responses. Returns a function that unsubscribes. */
   onTurn(listener: () => void): () => void

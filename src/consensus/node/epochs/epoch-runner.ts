@@ -285,6 +285,7 @@ export class EpochRunner {
       ended: (next) => this.#advance(next, member.handOver(), member.sessions),
       failed: this.#fail,
     })
+    if (previous !== null && sessions !== null) member.watches.continueFrom(previous.watches)
     this.requests.begin(member)
     return member
   }
@@ -481,7 +482,7 @@ export class EpochRunner {
   }
 }
 
-const NOTHING: InFlight = { proposals: [], reads: [], time: null }
+const NOTHING: InFlight = { proposals: [], reads: [], watches: [], time: null }
 
 function removed(epoch: number): EpaxosError {
   const message = `this replica was removed: it is not a member of epoch ${epoch}. Its directory cannot be reused`

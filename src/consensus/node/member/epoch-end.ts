@@ -19,6 +19,7 @@ import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import { type FinalFields, writeFirstCheckpoint } from '../checkpoints/write-checkpoint.ts'
 import type { CarriedReads, Reads } from '../clients/reads/reads.ts'
 import type { Expiries, KnownTime } from '../clients/time/expiries.ts'
+import { refuseWatches, type Watches, type WatchRequest } from '../clients/watches/watches.ts'
 import type { Proposals, UnexecutedGroup } from '../clients/writes/proposals.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
 import type { MemberOptions } from './member-options.ts'
@@ -28,12 +29,14 @@ import type { MemberStateView } from './member-state.ts'
 export interface InFlight {
   readonly proposals: readonly UnexecutedGroup[]
   readonly reads: readonly CarriedReads[]
+  readonly watches: readonly WatchRequest[]
   /** See `Expiries.lastKnown`. */
   readonly time: KnownTime | null
 }
 
 /** Refuses pending requests that have not executed and never will. */
-export function refuse({ proposals, reads }: InFlight, code: ErrorCode, message: string): void {
+export function refuse({ proposals, reads, watches }: InFlight, code: ErrorCode, message: string): void {
+  refuseWatches(watches, message)
   for (const { waiters } of [...proposals, ...reads]) {
     for (const respond of waiters) respond({ outcome: 'refused', code, message })
   }
@@ -51,6 +54,7 @@ interface EndingParts {
   readonly incarnations: Incarnations
   readonly proposals: Proposals
   readonly reads: Reads
+  readonly watches: Pick<Watches, 'handOver' | 'takeOver'>
   readonly expiries: Pick<Expiries, 'lastKnown'>
   readonly checkpointer: Checkpointer | null
   readonly catchUp: CatchUp | null
@@ -66,6 +70,7 @@ export class EpochEnd {
   readonly #member: EndingParts
   #begun = false
   #stopped = false
+  #hasEndedNotices = false
 
   constructor(member: EndingParts) {
     this.#member = member
@@ -113,7 +118,19 @@ export class EpochEnd {
     const { next } = options.epochs
     // The next epoch would start with a checkpoint of the disputed state, and with sums that no longer differ.
     if (core.isOutvoted) return
-    if (next !== null && !this.#begun && executor.betweenComponents) this.#begin(next)
+    if (next === null || !executor.betweenComponents) return
+    if (rowOf(next, options.identity.id) < 0) this.#endNotices()
+    if (!this.#begun) this.#begin(next)
+  }
+
+  /** Announces the last notice of a removed member, so that its peers need not report a loss. Nothing waits for it. */
+  #endNotices(): void {
+    const { options, proposals } = this.#member
+    // The response to an executed command may still cause a notice.
+    if (this.#hasEndedNotices || proposals.responses.pending) return
+    this.#hasEndedNotices = true
+    options.listeners.removal.emit()
+    options.notices.end()
   }
 
   #begin(members: Membership): void {
@@ -262,13 +279,20 @@ export class EpochEnd {
    * Removes and returns the pending requests that have certainly not executed. This member no longer responds to them.
    */
   handOver(): InFlight {
-    const { proposals, reads, executor, expiries } = this.#member
-    return { proposals: proposals.handOver(executor.closed), reads: reads.handOver(), time: expiries.lastKnown }
+    const { proposals, reads, watches, executor, expiries } = this.#member
+    return {
+      proposals: proposals.handOver(executor.closed),
+      reads: reads.handOver(),
+      // Loading a peer's checkpoint may take long, so watchers should move to another replica instead.
+      watches: executor.closed ? watches.handOver() : [],
+      time: expiries.lastKnown,
+    }
   }
 
   takeOver(carried: InFlight): void {
-    const { proposals, reads, expiries, options } = this.#member
+    const { proposals, reads, watches, expiries, options } = this.#member
     expiries.lastKnown = carried.time
+    watches.takeOver(carried.watches)
     const nowMs = options.clock.now()
     for (const { group, deadlineMs, waiters, requester } of carried.proposals) {
       // No member notices a pause between two epochs, in which a remote client may have failed over.

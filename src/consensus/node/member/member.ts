@@ -746,7 +746,8 @@ export class Member implements ServingParts, LongCommandListener {
   receive(from: number, bytes: Uint8Array): boolean {
     const { frames, incarnations } = this
     incarnations.onFrame(from)
-    if (!this.state.isRunning || this.state.isSuspended || this.state.isFrozen) return true
+    if (!this.state.isRunning || this.state.isSuspended) return true
+    if (this.state.isFrozen) return frames.receive(from, bytes, (row, message) => this.#handleFrozen(row, message))
     const nowMs = this.options.clock.now()
     if (this.outages.noticeGap(nowMs)) return true
     const { longCommands } = this
@@ -756,6 +757,11 @@ export class Member implements ServingParts, LongCommandListener {
     if (this.#turns.pace.alarmMs !== null) this.#turns.arm()
     else this.#turns.react(nowMs)
     return true
+  }
+
+  /** Notices need no journal, and those of a member that the change removes cannot be repeated in the next epoch. */
+  #handleFrozen(row: number, message: AnyMessage): void {
+    if (isNoticeMessage(message)) this.options.notices.receive(row, message)
   }
 
   #handleMessage(row: number, message: AnyMessage): void {

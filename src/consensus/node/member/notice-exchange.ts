@@ -136,7 +136,7 @@ export class NoticeExchange implements TurnPart {
     return true
   }
 
-  /** Announces that this process broadcasts nothing more, so that its restart is not reported as a loss. */
+  /** Announces that this process broadcasts nothing more, so that its restart or removal is not reported as a loss. */
   end(): void {
     const start = this.#host?.start() ?? null
     if (start === null) return

@@ -336,6 +336,11 @@ export class Pipeline {
     this.#undelivered.putBackIfEnded()
   }
 
+  /** Sends the messages of the executed writes now, instead of with their replies. */
+  publishExecuted(): void {
+    for (const flight of this.#flights) flight.publish()
+  }
+
   #closeStream(): void {
     this.#stream?.close()
     this.#stream = null

@@ -36,7 +36,7 @@ export class KeyspaceEvents {
   refresh(): void {
     if (this.#isClosed || this.#channels.hasKeyspaceSubscribers === (this.#watch !== null)) return
     if (this.#watch !== null) return this.#stop()
-    const watch = new Watch(new Uint8Array(0), {}, askReplica(this.#replica))
+    const watch = new Watch(new Uint8Array(0), {}, askReplica(this.#replica, this.#runtime))
     this.#watch = watch
     this.#publish(watch).catch((error) => {
       this.#logger.warn({ error: error.message }, 'failed to watch keys for keyspace notifications; retrying')

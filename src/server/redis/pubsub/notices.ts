@@ -81,10 +81,11 @@ export class Notices {
   /**
    * @param address at which clients reach this port
    * @param onLoss called if messages that were published at a member may have been lost
+   * @param onRemoval called when this member is being removed, as the last chance to publish
    */
-  start(address: string, onLoss?: LossListener): void {
+  start(address: string, onLoss?: LossListener, onRemoval?: () => void): void {
     this.#address = address
-    this.#end = this.#replica.onBroadcast((from, bytes, ageMs) => this.#onBroadcast(from, bytes, ageMs), onLoss)
+    this.#end = this.#replica.onBroadcast((...notice) => this.#onBroadcast(...notice), onLoss, onRemoval)
     this.#announce()
   }
 
@@ -94,7 +95,7 @@ export class Notices {
     for (const { done } of [...this.#open.values()]) done()
   }
 
-  /** Returns false if the replica has closed. */
+  /** Returns false if the replica has closed or was removed. */
   publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): boolean {
     return this.#broadcast(['publish', kind, channel, message])
   }

@@ -24,13 +24,24 @@ export interface Block {
   readonly changes: Uint8Array
 }
 
+/** The blocks of one epoch. Rows and slots have a meaning only within it. */
+export interface Span {
+  readonly epoch: number
+  /** The position of its first block, which may have been evicted. */
+  readonly start: number
+  /** The instances of the epoch that executed before the first block that is left. */
+  readonly evicted: ExecutedSet
+  /** The span that begins where this one ends; null for the current epoch. */
+  next: Span | null
+}
+
 /**
  * The recent key changes on one replica, per instance, in local execution order. Instances without changes are
  * included, so that the log always knows exactly which instances it has evicted.
  */
 export class ChangeLog {
-  /** The instances that executed before the first block. */
-  readonly evicted: ExecutedSet
+  /** The epochs in the log, latest first. */
+  readonly spans: Span[] = []
   /** The position of the first block. Each block takes one position. */
   first = 0
   /** The position after the last block. */
@@ -45,15 +56,24 @@ export class ChangeLog {
 
   readonly #limitBytes: number
 
-  /** @param executed the instances that have executed so far */
-  constructor(executed: ExecutedView, limitBytes: number) {
-    const { vector } = executed
+  constructor(limitBytes: number) {
     this.#limitBytes = limitBytes
-    this.evicted = new ExecutedSet(vector.length)
-    this.evicted.restore(
+  }
+
+  /**
+   * Adds the following blocks to an epoch. The log must have all instances up to the end of the previous one, if any.
+   *
+   * @param executed the instances of the epoch that have executed so far
+   */
+  enter(epoch: number, executed: ExecutedView): void {
+    const { vector } = executed
+    const span = { epoch, start: this.end, evicted: new ExecutedSet(vector.length), next: null }
+    span.evicted.restore(
       vector,
       vector.map((_, row) => executed.beyond(row)),
     )
+    if (this.spans[0] !== undefined) this.spans[0].next = span
+    this.spans.unshift(span)
   }
 
   /** @param position at least {@link first}, and below {@link end} */
@@ -104,9 +124,11 @@ export class ChangeLog {
   /** Evicts many blocks at once, because shifting the remaining ones is slow. */
   #evict(): void {
     let count = 0
+    let span = this.spans.at(-1) as Span
     for (; this.#bytes > this.#limitBytes * 0.9; count++) {
       const { row, slot, changes } = this.#blocks[count] as Block
-      this.evicted.add(row, slot)
+      for (; span.next?.start === this.first + count; span = span.next) this.spans.pop()
+      span.evicted.add(row, slot)
       this.#bytes -= BLOCK_BYTES + changes.length
     }
     this.#blocks.splice(0, count)

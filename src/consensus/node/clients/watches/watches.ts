@@ -13,7 +13,7 @@ import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execut
 import type { GroupResponse, Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Room } from '../../flow/memory-budget.ts'
-import { ChangeLog, copyChanges } from './change-log.ts'
+import { ChangeLog, copyChanges, type Span } from './change-log.ts'
 import { PrefixIndex } from './prefix-index.ts'
 
 /** The size limit of the change log. At 50,000 small writes per second, it covers a few seconds. */
@@ -52,13 +52,18 @@ export const WATCHED: Uint8Array = Uint8Array.of(0x57)
 /** A starting replica retains changes for this long in case a client is watching: a few notices may be lost. */
 const START_MS = 3 * BROADCAST_MS
 
-interface WatchRequest {
+/** A position, and the epoch that it refers to. The client has seen all earlier epochs. */
+interface Cursor extends WatchPosition {
+  readonly span: Span
+}
+
+export interface WatchRequest {
   readonly prefix: Uint8Array
   readonly token: string
   readonly respond: Respond
   readonly sinceMs: number
   /** It is null until the token was looked up in the log, and out of date while the request is asleep. */
-  cursor: WatchPosition | null
+  cursor: Cursor | null
   /** Whether its response was too large for what was left of the memory budget. */
   lacksRoom: boolean
 }
@@ -82,11 +87,16 @@ export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 
  * current keys instead. For that, the state must contain everything that the client has seen, so that no key reverts to
  * an earlier value.
  *
+ * A token of one epoch claims all changes of the earlier ones. A replica that closes an epoch itself keeps its log, and
+ * issues tokens of the closed epoch until the client has read that to its end.
+ *
  * Changes are retained only while a client is watching, or might be, as right after a start.
  */
 export class Watches implements TurnPart {
   readonly #options: WatchesOptions
   #log: ChangeLog | null = null
+  /** The log as it was at the end of the epoch, if this replica has closed that itself. */
+  #closedLog: ChangeLog | null = null
   /** The random name that identifies the current log in tokens. */
   #name = ''
   /** All requests, oldest first. Each is either awake or asleep, and turns check only those that are awake. */
@@ -132,7 +142,7 @@ export class Watches implements TurnPart {
     const { prefix, token } = decodeWatch(group)
     const [position = ''] = token.split(LONG_KEY_MARK, 1)
     if (position.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
-    if (this.#waiting.size === MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
+    if (this.#waiting.size >= MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
     if (this.#options.machine.watches === undefined) {
       throw new EpaxosError(ErrorCode.badCommand, 'this state machine does not support watches')
     }
@@ -151,7 +161,32 @@ export class Watches implements TurnPart {
    * whose contents the clients that fail over from another replica have already seen.
    */
   starts(): void {
-    this.keep(Number.POSITIVE_INFINITY)
+    if (this.#log === null) this.keep(Number.POSITIVE_INFINITY)
+  }
+
+  /** Called when this replica has closed the epoch. Removes and returns the requests, for {@link takeOver}. */
+  handOver(): WatchRequest[] {
+    this.#closedLog = this.#log
+    return this.#takeRequests()
+  }
+
+  /** Continues the log of the previous epoch, whose state the machine still has. Call this before {@link starts}. */
+  continueFrom(previous: Watches): void {
+    if (previous.#closedLog === null) return
+    this.#name = previous.#name
+    this.#keptMs = previous.#keptMs
+    this.#lastAskedMs = previous.#lastAskedMs
+    this.#record(previous.#closedLog)
+  }
+
+  /** Resumes the requests of the previous epoch, from their cursors: their tokens may have been evicted. */
+  takeOver(requests: readonly WatchRequest[]): void {
+    for (const waiting of requests) {
+      this.keep()
+      this.#waiting.add(waiting)
+      this.#awake.add(waiting)
+    }
+    this.#reschedule()
   }
 
   /** Retains changes from now on, because a client is watching, or might be, here or on another replica. */
@@ -259,15 +294,20 @@ export class Watches implements TurnPart {
   }
 
   abandon(code: ErrorCode, message: string): void {
-    this.#waiting.forEach(this.#wake)
+    const waiting = this.#takeRequests()
     // For other codes the process was only paused, so the log has no gap.
     if (code === ErrorCode.closed) this.#end()
+    refuseWatches(waiting, message)
+  }
+
+  #takeRequests(): WatchRequest[] {
+    this.#waiting.forEach(this.#wake)
     const waiting = [...this.#waiting]
     this.#waiting.clear()
     this.#awake.clear()
     this.#releaseRoom()
     this.dueMs = Number.POSITIVE_INFINITY
-    for (const { respond } of waiting) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
+    return waiting
   }
 
   readonly #listener: ChangeListener = (bytes, start, end, value, from = 0, to = value?.length ?? 0, hasExpired) => {
@@ -280,16 +320,21 @@ export class Watches implements TurnPart {
   }
 
   #begin(): void {
-    const { core, random } = this.#options
+    const { random, logBytes = LOG_BYTES } = this.#options
     this.#end()
-    this.#others = this.#keys.changed
-    this.#keys.changed = this.#listener
     this.#name = Math.floor(random() * 2 ** 32)
       .toString(16)
       .padStart(8, '0')
+    this.#record(new ChangeLog(logBytes))
+  }
+
+  #record(log: ChangeLog): void {
+    this.#others = this.#keys.changed
+    this.#keys.changed = this.#listener
     this.#now = null
     this.#checkedAt = -1
-    this.#log = new ChangeLog(core.executed, this.#options.logBytes ?? LOG_BYTES)
+    log.enter(this.#options.epoch, this.#options.core.executed)
+    this.#log = log
   }
 
   #end(): void {
@@ -298,30 +343,37 @@ export class Watches implements TurnPart {
   }
 
   /** Returns the log cursor for a token. Throws an `EpaxosError` for an invalid token. */
-  #cursorOf(token: string, log: ChangeLog): WatchPosition {
+  #cursorOf(token: string, log: ChangeLog): Cursor {
     const now = this.#executedAt(log)
-    const end = { seen: now, log: this.#name, position: log.end, after: null }
+    const end = { seen: now, log: this.#name, position: log.end, after: null, span: log.spans[0] as Span }
     if (token === FROM_NOW) return end
     if (token === FROM_PRESENT) return { ...end, after: NOTHING }
-    const { epoch, clusterId } = this.#options
-    const given = decodeWatchToken(token, { epoch, clusterId: clusterId() }, now.prefix.length)
-    if (given === null) return this.#allKeys(now, log)
-    if (this.#isIn(given, log)) return given
-    if (contains(given.seen, log.evicted.runs)) return { ...given, log: this.#name, position: log.first }
-    return this.#allKeys(given.seen, log)
+    const clusterId = this.#options.clusterId()
+    for (const span of log.spans) {
+      const position = decodeWatchToken(token, { epoch: span.epoch, clusterId }, span.evicted.vector.length)
+      if (position === null) continue
+      const given = { ...position, span }
+      if (this.#isIn(given, log)) return given
+      if (!contains(given.seen, span.evicted.runs)) return this.#allKeys(given, log)
+      return { ...given, log: this.#name, position: Math.max(log.first, span.start) }
+    }
+    return this.#allKeys(end, log)
   }
 
-  #isIn({ log: name, position }: WatchPosition, log: ChangeLog): boolean {
-    return name === this.#name && position >= log.first && position <= log.end
+  #isIn({ log: name, position, span }: Cursor, log: ChangeLog): boolean {
+    const isInSpan = position >= span.start && position <= (span.next?.start ?? log.end)
+    return name === this.#name && position >= log.first && isInSpan
   }
 
   /**
    * Switches a client to a listing of all current keys, because the log lacks changes that it has not seen. Everything
    * that has executed here then counts as seen.
    */
-  #allKeys(seen: Executed, log: ChangeLog): WatchPosition {
+  #allKeys({ seen, span }: Cursor, log: ChangeLog): Cursor {
     this.#writeMark(ChangeType.compacted)
-    return { seen: united(seen, this.#executedAt(log)), log: this.#name, position: log.end, after: NOTHING }
+    const all = this.#cursorOf(FROM_PRESENT, log)
+    // The state contains all instances of earlier epochs.
+    return span.epoch < all.span.epoch ? all : { ...all, seen: united(seen, all.seen) }
   }
 
   /** The instances that have executed here, up to the end of the log. */
@@ -340,7 +392,7 @@ export class Watches implements TurnPart {
       if (!(error instanceof EpaxosError)) throw error
       return refuse(error)
     }
-    if (!this.#isIn(waiting.cursor, log)) waiting.cursor = this.#allKeys(waiting.cursor.seen, log)
+    if (!this.#isIn(waiting.cursor, log)) waiting.cursor = this.#allKeys(waiting.cursor, log)
     try {
       // Output that is already buffered is sent first.
       if (this.#out.length === 0) waiting.cursor = this.#readOn(prefix, waiting.cursor, log)
@@ -361,14 +413,15 @@ export class Watches implements TurnPart {
     return this.#response(waiting.cursor)
   }
 
-  /** Reads the log from a cursor, and returns the new cursor. */
-  #readOn(prefix: Uint8Array, cursor: WatchPosition, log: ChangeLog): WatchPosition {
-    if (cursor.position === log.end) return cursor
+  /** Reads the log from a cursor, and returns the new cursor. At the end of the log, that is in the current epoch. */
+  #readOn(prefix: Uint8Array, cursor: Cursor, log: ChangeLog, left = SCAN_BYTES): Cursor {
     const { seen } = cursor
+    const { next } = cursor.span
+    if (cursor.position === log.end && next === null) return cursor
+    const end = next?.start ?? log.end
     const read: SlotRange[] = []
     let { position } = cursor
-    let left = SCAN_BYTES
-    for (; position < log.end && left > 0 && this.#out.length < RESPONSE_BYTES; position++) {
+    for (; position < end && left > 0 && this.#out.length < RESPONSE_BYTES; position++) {
       const { row, slot, changes } = log.at(position)
       left -= BLOCK_WORK + changes.length
       // The client has seen this instance on another replica.
@@ -376,17 +429,19 @@ export class Watches implements TurnPart {
       read.push({ row, first: slot, count: 1 })
       copyChanges(changes, prefix, this.#out, this.#keys)
     }
+    if (position === next?.start)
+      return this.#readOn(prefix, { ...cursor, position, span: next, seen: next.evicted.runs }, log, left)
     if (position < log.end) this.#reschedule()
     const now = this.#executedAt(log)
     const isAll = position === log.end && contains(now, seen)
-    return { ...cursor, position, seen: isAll ? now : united(seen, { prefix: now.prefix.map(() => 0), runs: read }) }
+    return { ...cursor, position, seen: isAll ? now : united(seen, { prefix: seen.prefix.map(() => 0), runs: read }) }
   }
 
   /**
    * Lists the next current keys, if the state contains all that the client has seen, and no instance is partly
    * executed.
    */
-  #readKeys(prefix: Uint8Array, cursor: WatchPosition, log: ChangeLog, endMs: number): WatchPosition {
+  #readKeys(prefix: Uint8Array, cursor: Cursor, log: ChangeLog, endMs: number): Cursor {
     const { executor, clock } = this.#options
     const isNow = cursor.position === log.end && contains(this.#executedAt(log), cursor.seen)
     if (!isNow || executor.unfinished !== null || this.#out.length >= RESPONSE_BYTES) return cursor
@@ -425,9 +480,8 @@ export class Watches implements TurnPart {
     out.bytes(value)
   }
 
-  #response(cursor: WatchPosition): GroupResponse {
-    const { epoch, clusterId } = this.#options
-    const token = encodeWatchToken({ epoch, clusterId: clusterId() }, cursor)
+  #response(cursor: Cursor): GroupResponse {
+    const token = encodeWatchToken({ epoch: cursor.span.epoch, clusterId: this.#options.clusterId() }, cursor)
     const results = this.#results
     results.beginGroup()
     const result = results.begin()
@@ -438,6 +492,11 @@ export class Watches implements TurnPart {
     results.endGroup()
     return { outcome: 'done', results: results.take() }
   }
+}
+
+/** Refuses requests with `not_ready`, the code after which every client repeats its request. */
+export function refuseWatches(requests: readonly WatchRequest[], message: string): void {
+  for (const { respond } of requests) respond({ outcome: 'refused', code: ErrorCode.notReady, message })
 }
 
 const NOTHING = new Uint8Array(0)

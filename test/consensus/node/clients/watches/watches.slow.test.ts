@@ -18,7 +18,8 @@ import { volume } from '../../../../support/volumes.ts'
 
 const test = suite('watches')
 
-const ROWS = 3
+const FIRST_EPOCH = 2
+const rowsIn = (epoch: number) => 3 + (epoch % 2)
 const KEYS = 6
 
 /** The nth change of a key, in the order that all replicas share. */
@@ -29,6 +30,7 @@ interface Step {
 }
 
 interface Instance {
+  readonly epoch: number
   readonly row: number
   readonly slot: number
   readonly steps: readonly Step[]
@@ -38,14 +40,19 @@ interface Instance {
 class History {
   readonly instances: Instance[] = []
   readonly byKey = new Map<string, Step[]>()
-  readonly #slots = new Array<number>(ROWS).fill(0)
+  epoch = FIRST_EPOCH
+  #slots = new Array<number>(rowsIn(FIRST_EPOCH)).fill(0)
+
+  closeEpoch(): void {
+    this.#slots = new Array<number>(rowsIn(++this.epoch)).fill(0)
+  }
 
   add(random: Random): void {
-    const row = random.below(ROWS)
+    const row = random.below(this.#slots.length)
     const slot = (this.#slots[row] as number) + 1
     this.#slots[row] = slot
     const steps = Array.from({ length: random.below(4) }, () => this.#step(random))
-    this.instances.push({ row, slot, steps })
+    this.instances.push({ epoch: this.epoch, row, slot, steps })
   }
 
   #step(random: Random): Step {
@@ -62,8 +69,10 @@ class History {
 /** A replica that executes a history in an order of its own. */
 class Peer {
   store = new KeyValueMachine()
-  readonly executed = new ExecutedSet(ROWS)
-  readonly watches: Watches
+  epoch = FIRST_EPOCH
+  executed = new ExecutedSet(rowsIn(FIRST_EPOCH))
+  watches: Watches
+  readonly #newWatches: () => Watches
   readonly #history: History
   /** Positions in the history that have executed. */
   readonly done = new Set<number>()
@@ -72,28 +81,41 @@ class Peer {
   constructor(history: History, random: Random, logBytes: number) {
     this.#history = history
     const peer = this
-    this.watches = new Watches({
-      core: this,
-      executor: {
-        get unfinished() {
-          return peer.#unfinished === null ? null : { row: 0, slot: 1 }
+    this.#newWatches = () =>
+      new Watches({
+        core: { executed: this.executed },
+        executor: {
+          get unfinished() {
+            return peer.#unfinished === null ? null : { row: 0, slot: 1 }
+          },
         },
-      },
-      machine: this.store,
-      clock: realClock,
-      memoryBudget: new MemoryBudget({ clock: realClock, requestTimeoutMs: 2000 }),
-      random: () => random.below(2 ** 30) / 2 ** 30,
-      epoch: 2,
-      clusterId: () => 'ab'.repeat(16),
-      arm: () => {},
-      broadcast: () => {},
-      logBytes,
-    })
+        machine: this.store,
+        clock: realClock,
+        memoryBudget: new MemoryBudget({ clock: realClock, requestTimeoutMs: 2000 }),
+        random: () => random.below(2 ** 30) / 2 ** 30,
+        epoch: this.epoch,
+        clusterId: () => 'ab'.repeat(16),
+        arm: () => {},
+        broadcast: () => {},
+        logBytes,
+      })
+    this.watches = this.#newWatches()
+  }
+
+  #closeEpoch(): void {
+    const previous = this.watches
+    const requests = previous.handOver()
+    previous.abandon(ErrorCode.closed, 'the epoch has ended')
+    this.executed = new ExecutedSet(rowsIn(++this.epoch))
+    this.watches = this.#newWatches()
+    this.watches.continueFrom(previous)
+    this.watches.takeOver(requests)
   }
 
   /** One command, or one instance without any. */
   step(random: Random): void {
     const { instances } = this.#history
+    if ((instances[this.done.size]?.epoch ?? 0) > this.epoch) return this.#closeEpoch()
     this.#unfinished ??= this.#choose(random)
     if (this.#unfinished === null) return
     const { at } = this.#unfinished
@@ -109,7 +131,7 @@ class Peer {
 
   /** Takes over the state of a peer that has executed all that this one has. */
   install(sender: Peer): void {
-    const isBetween = this.#unfinished === null && sender.#unfinished === null
+    const isBetween = this.#unfinished === null && sender.#unfinished === null && sender.epoch === this.epoch
     if (!isBetween || ![...this.done].every((at) => sender.done.has(at))) return
     this.store.restore(sender.store.snapshot())
     for (const at of sender.done) this.done.add(at)
@@ -128,7 +150,8 @@ class Peer {
     const { instances } = this.#history
     for (let at = 0; at < instances.length && busy.size < KEYS && free.length < 8; at++) {
       if (this.done.has(at)) continue
-      const { steps } = instances[at] as Instance
+      const { epoch, steps } = instances[at] as Instance
+      if (epoch > this.epoch) break
       if (steps.every(({ key }) => !busy.has(key))) free.push(at)
       for (const { key } of steps) busy.add(key)
     }
@@ -166,6 +189,7 @@ class Client {
   }
 
   take(response: GroupResponse): void {
+    if (response.outcome === 'refused' && /later membership epoch/.test(response.message)) return
     if (response.outcome !== 'done') throw new Error(response.message)
     const { token, changes } = readChanges(onlyResult(response.results))
     for (const { type, key, value } of changes) {
@@ -199,14 +223,17 @@ class Client {
 
 const allKeys = () => Array.from({ length: KEYS }, (_, i) => `in:${i}`)
 
-test('a client that moves among replicas misses nothing, and no key goes back', () => {
+test('a client that moves among replicas and epochs misses nothing, and no key goes back', () => {
   const seed = freshSeed()
   const random = new Random(seed)
   let [moves, compactions, responses] = [0, 0, 0]
   for (let round = 0; round < 300; round++) {
     const where = `seed ${seed}, round ${round}`
     const history = new History()
-    for (let i = 0; i < 100; i++) history.add(random)
+    for (let i = 0; i < 100; i++) {
+      history.add(random)
+      if (round % 2 === 1 && random.chance(0.05)) history.closeEpoch()
+    }
     const logBytes = random.chance(0.5) ? 1 << 20 : 200 * (1 + random.below(40))
     const peers = Array.from({ length: 3 }, () => new Peer(history, random, logBytes))
     const pick = () => peers[random.below(3)] as Peer
@@ -252,6 +279,28 @@ test('a client that moves among replicas misses nothing, and no key goes back', 
   volume('moves of a client that watches', moves)
   volume('logs of changes that were too short', compactions)
   assert.ok(compactions > 10 && moves > 1000)
+})
+
+test('the changes of all epochs share the limit of the log', () => {
+  const compactionsWithin = (logBytes: number) => {
+    const [random, history] = [new Random(1), new History()]
+    for (let i = 1; i <= 100; i++) {
+      history.add(random)
+      if (i % 10 === 0) history.closeEpoch()
+    }
+    const peer = new Peer(history, random, logBytes)
+    const client = new Client(history, '', `${logBytes} bytes`)
+    const ask = () => {
+      peer.watches.submit(encodeWatch(utf8('in:'), client.token), (response) => client.take(response))
+      peer.watches.turned(realClock.now())
+    }
+    ask()
+    while (peer.done.size < history.instances.length) peer.step(random)
+    ask()
+    assert.match(client.token, /^abababab-11-/)
+    return client.compactions
+  }
+  assert.equal([30_000, 15_000].map(compactionsWithin), [0, 1])
 })
 
 test('the log of a process that was paused has no gap: a watch continues in it', () => {
