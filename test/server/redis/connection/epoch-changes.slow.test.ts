@@ -88,8 +88,8 @@ async function watchSwitches(site: Site): Promise<() => Promise<Reply>> {
   return async () => {
     const reply = connection.call('ping')
     connection.resumeReading()
-    const [kind, , message = null] = (await reply) as Reply[]
-    return kind === 'message' ? message : null
+    await reply
+    return connection.messages[0] ?? null
   }
 }
 
