@@ -96,13 +96,13 @@ test('a watch misses and repeats nothing, whether it waits, is between two polls
   const random = new Random(seed)
   const world = new World({ ...quietOptions(3), machine: 'kv', seed }, wasmEngine, {}, {})
   const ends = observeEnds(world)
-  const founders = [...world.replicas]
-  const any = () => founders[random.below(founders.length)] as Replica
-  for (const replica of founders) replica.start()
+  const initial = [...world.replicas]
+  const any = () => initial[random.below(initial.length)] as Replica
+  for (const replica of initial) replica.start()
   await reached(world, () => world.isAtRest(), 'bootstrapped')
   const watchers = [
-    ...founders.map((replica) => new Watcher(world, () => [replica, 0])),
-    ...founders.map((replica) => new Watcher(world, () => [replica, random.below(3000)])),
+    ...initial.map((replica) => new Watcher(world, () => [replica, 0])),
+    ...initial.map((replica) => new Watcher(world, () => [replica, random.below(3000)])),
     ...[0, 10, 1000].map((ms) => new Watcher(world, () => [any(), random.below(ms + 1)])),
   ]
   await reached(world, () => watchers.every(({ token }) => token !== FROM_NOW), 'the watches have begun')
