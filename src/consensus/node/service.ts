@@ -26,6 +26,7 @@ import type {
   Requester,
   Requests,
   Respond,
+  Resume,
   Status,
   Stream,
 } from './base/requests.ts'
@@ -35,7 +36,7 @@ import { MEMORY_FULL } from './clients/writes/groups/memory-limit.ts'
 import { JOURNAL_FULL, NEARLY_FULL } from './clients/writes/groups/write-limits.ts'
 import { checkedChange } from './epochs/changes.ts'
 import type { EpochRunner } from './epochs/epoch-runner.ts'
-import type { MemoryBudget } from './flow/memory-budget.ts'
+import type { Account, MemoryBudget } from './flow/memory-budget.ts'
 import { RUNTIME, runtimeWarnings } from './identity/runtimes.ts'
 import { stateWarnings } from './member/state-warnings.ts'
 import type { ResolvedOptions } from './options.ts'
@@ -124,6 +125,10 @@ export class ReplicaService implements Requests {
 
   get isChanging(): boolean {
     return this.#runner.isChanging
+  }
+
+  awaitChange(resume: Resume, account?: Account, limitMs?: number): void {
+    this.#runner.changeWait.wait(resume, account, limitMs)
   }
 
   get id(): number | null {

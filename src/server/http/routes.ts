@@ -1,7 +1,7 @@
 import { readToken } from '../../consensus/codec/token.ts'
 import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
-import type { Requests } from '../../consensus/node/base/requests.ts'
+import type { Requests, Resume } from '../../consensus/node/base/requests.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { Role } from '../../store/encoding/roles.ts'
@@ -167,7 +167,7 @@ export class Routes {
     if (target.name === 'collection') return callCollection(target, call)
     if (target.name === 'browse') return browseKey(target.key, call)
     if (target.name === 'keys') return listKeys(call)
-    if (target.name === 'watch') return this.#watch(call)
+    if (target.name === 'watch') return this.#afterChange(reply, () => this.#watch(call))
     if (target.name === 'instances')
       return void this.#port.diagnostics.histories(reply, instancesOf(target.instance, query))
     const isForWrites = target.name === 'readyz' && query === 'for=writes'
@@ -179,17 +179,39 @@ export class Routes {
       return reply.json({ ...this.#replica.status(), shards: this.#port.shards?.entries ?? [] })
     if (target.name === 'metrics') return void this.#metrics(reply)
     if (target.name === 'members' && method !== 'post') return reply.json(this.#replica.members())
-    const { notReady } = this.#replica
-    if (notReady !== null) return reply.refuse(ErrorCode.notReady, notReady.text)
-    if (target.name === 'readyz') return this.#ready(reply, isForWrites)
-    if (target.name === 'backup') return void this.#backup(call)
+    if (target.name === 'readyz') return this.#whenReady(reply, () => this.#ready(reply, isForWrites))
+    if (target.name === 'backup') return this.#whenReady(reply, () => void this.#backup(call))
+    if (target.name === 'members') return this.#whenReady(reply, () => this.#readChange(call))
+    // During a change of epoch, the commands of the remaining routes wait in the replica.
+    const { notReady, isChanging } = this.#replica
+    if (notReady !== null && !isChanging) return reply.refuse(ErrorCode.notReady, notReady.text)
     if (target.name === 'users') return listUsers(call)
     if (target.name === 'user') return changeUser(target.user, call, this.#port.accounts, this.#port.logger)
     checkNoRead(query)
     if (target.name === 'increment') increment(target.key, call)
     else if (target.name === 'transaction') transact(call)
     else if (target.name === 'call') callFunction(target.command, call)
-    else reply.read(MAX_CHANGE_BYTES, (body) => void this.#change(parseChange(body), reply))
+  }
+
+  /** Calls `serve` now, or when the current change of epoch is over or has taken too long. */
+  #afterChange(reply: HttpReply, serve: Resume): void {
+    if (!this.#replica.isChanging) return serve(this.#replica.notReady)
+    this.#replica.awaitChange((refusal) => {
+      try {
+        if (reply.open) serve(refusal)
+      } catch (error) {
+        reply.fail(error)
+      }
+    }, reply.connection.account)
+  }
+
+  #whenReady(reply: HttpReply, serve: () => void): void {
+    this.#afterChange(reply, (refusal) => (refusal === null ? serve() : reply.refuse(ErrorCode.notReady, refusal.text)))
+  }
+
+  #readChange({ reply, head }: HttpCall): void {
+    checkNoRead(head.query)
+    reply.read(MAX_CHANGE_BYTES, (body) => void this.#change(parseChange(body), reply))
   }
 
   /** With `for=writes`, only replicas that accept writes are ready: for proxies that cannot tell reads from writes. */

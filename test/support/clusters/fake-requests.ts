@@ -108,6 +108,8 @@ export class FakeRequests implements Requests {
 
   readonly isWideArea = false
 
+  awaitChange(): void {}
+
   openStream(): null {
     return null
   }

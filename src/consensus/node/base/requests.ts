@@ -67,6 +67,9 @@ export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number
  */
 export type LossListener = (from: number, hasEnded: boolean) => void
 
+/** Ends a wait for a change of epoch: with null if the request may proceed, otherwise with the reason to refuse it. */
+export type Resume = (refusal: NotReady | null) => void
+
 export type Respond = (response: GroupResponse) => void
 
 /** Calls `listener` with the final response to a group: this one, unless the group may still execute here. */
@@ -102,6 +105,8 @@ export interface Requester {
    * executes several times leaves that of its last attempt. Writes of a session have none.
    */
   readonly profiles?: unknown[]
+  /** Set by the replica: how long the group has waited for a change of epoch, in ms. It counts towards the timeout. */
+  readonly waitedMs?: number
 }
 
 /**
@@ -296,9 +301,19 @@ export interface Requests {
   readonly notReady: NotReady | null
   /**
    * Whether the replica is not ready because the cluster is changing its epoch, so that failing over would not help.
-   * A change counts for at most `OUTAGE_SILENCE_MS`, after which clients may have failed over.
+   * A change counts for at most `OUTAGE_SILENCE_MS`, after which clients may have failed over. An outage or a shutdown
+   * ends it.
    */
   readonly isChanging: boolean
+
+  /**
+   * Calls `resume` once, in a later turn, when the replica {@link isChanging} no more. It gets a refusal if the replica
+   * is not ready, if the change has lasted `limitMs`, or if the account has ended. It must not throw. {@link submit}
+   * and {@link read} wait by themselves.
+   *
+   * @param limitMs by default 1 s, or half of the request timeout if that is less
+   */
+  awaitChange(resume: Resume, account?: Account, limitMs?: number): void
 
   /**
    * Submits a group of commands (groups.ts) and copies its bytes. `respond` is called exactly once, synchronously if

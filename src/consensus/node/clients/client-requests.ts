@@ -6,7 +6,7 @@ import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { Clock } from '../../base/clock.ts'
 import { decodeToken, encodeToken } from '../../codec/token.ts'
 import type { Executor } from '../../execution/executor.ts'
-import { GROUP_COUNT_AT, GROUP_HEADER_BYTES } from '../../execution/groups.ts'
+import { encodeGroup, GROUP_COUNT_AT, GROUP_HEADER_BYTES } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { prepareGroup } from '../../execution/prepare-group.ts'
 import { limitsWithin, SESSION_LIMITS } from '../../execution/sweep.ts'
@@ -18,6 +18,7 @@ import { canPropose, DISK_FULL, type NotReady } from '../base/not-ready.ts'
 import {
   ANY_REQUESTER,
   type Consistency,
+  type GroupResponse,
   MAX_LOCAL_AGE_MS,
   notReadyRefusal,
   type ReadMode,
@@ -26,6 +27,7 @@ import {
   refusalBy,
   type Stream,
 } from '../base/requests.ts'
+import type { ChangeWait } from './change-wait.ts'
 import { probedLate } from './reads/read-groups.ts'
 import type { Freshness } from './reads/readiness.ts'
 import type { Reads } from './reads/reads.ts'
@@ -37,9 +39,16 @@ import type { Watches } from './watches/watches.ts'
 import { StreamPool } from './writes/groups/stream-pool.ts'
 import type { Proposals } from './writes/proposals.ts'
 
+const PING = encodeGroup([])
+const PONG: GroupResponse = { outcome: 'done', results: new Uint8Array(0) }
+
 /** The parts of a member that serve client requests in one epoch. */
 export interface ServingParts {
-  readonly options: { readonly machine: StateMachine; readonly shares: { readonly sessionBytes: number } }
+  readonly options: {
+    readonly machine: StateMachine
+    readonly shares: { readonly sessionBytes: number }
+    readonly requestTimeoutMs: number
+  }
   readonly core: Pick<CoreStatus, 'executed' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before' | 'mayBeDue'>
@@ -69,8 +78,8 @@ interface Availability {
 }
 
 /**
- * The single entry point of client requests into a replica, across all its epochs. A request is refused here, or is
- * routed to the part that serves it. The response returns in this order:
+ * The single entry point of client requests into a replica, across all its epochs. A request is refused here, waits
+ * for a change of epoch, or is routed to the part that serves it. The response returns in this order:
  *
  * 1. `Executor` executes an instance of this replica, and passes its results to `Proposer.executed`. For a read that
  * bypasses the log, the core reports that the state may be read, and `Reads` applies the commands.
@@ -83,6 +92,7 @@ export class ClientRequests {
   readonly responses = new ResponseMetrics()
   readonly #replica: Availability
   readonly #clock: Clock
+  readonly #change: ChangeWait
   readonly #streams = new StreamPool(
     () => (this.#serving as ServingParts).newChain(),
     () => this.#clock.now(),
@@ -93,9 +103,10 @@ export class ClientRequests {
   )
   #serving: ServingParts | null = null
 
-  constructor(replica: Availability, clock: Clock) {
+  constructor(replica: Availability, clock: Clock, change: ChangeWait) {
     this.#replica = replica
     this.#clock = clock
+    this.#change = change
   }
 
   /** Routes requests to the member of a new epoch from now on. */
@@ -117,13 +128,33 @@ export class ClientRequests {
 
   /** Routes every request, including a write, which has the mode `log`. */
   route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
-    const consistency = mode === 'ordered' || mode === 'local' ? 'linearizable' : mode
     const isWatching = isWatch(group)
     // A watch costs nothing while it waits, so it is charged only for its results.
     const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
     const charge = requester.account?.flow.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
-    const counted = this.responses.counted(respond, charge)
+    this.#admit(group, mode, this.responses.counted(respond, charge), min, requester, isWatching)
+  }
+
+  #admit(
+    group: Uint8Array,
+    mode: ReadMode,
+    counted: Respond,
+    min: string,
+    requester: Requester,
+    isWatching: boolean,
+  ): void {
+    const consistency = mode === 'ordered' || mode === 'local' ? 'linearizable' : mode
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
+    const change = this.#change
+    if (
+      (reason !== null || change.hasBacklog) &&
+      mayWait(mode, requester, isWatching) &&
+      change.holds(requester.account)
+    )
+      return this.#hold(Uint8Array.from(group), mode, counted, min, requester)
+    // The library would fail over if its ping, an empty stale read, were refused or delayed.
+    if (mode === 'stale' && group.length === PING.length && change.holds() && Buffer.compare(group, PING) === 0)
+      return counted(PONG)
     // A put-back must not wait for a replica that may never catch up.
     if (reason !== null && !(requester.origin === 'replica' && canPropose(reason)))
       return counted(notReadyRefusal(reason))
@@ -141,7 +172,7 @@ export class ClientRequests {
           serving,
           group,
           mode === 'local' && this.#isFresh ? 'stale' : consistency,
-          counted,
+          this.#holdingAgain(group, mode, counted, min, requester),
           min,
           requester,
         )
@@ -151,6 +182,37 @@ export class ClientRequests {
       return counted(refusalBy(error))
     }
     serving.arm()
+  }
+
+  /** Admits the group again after the change of epoch. Its port has counted it against the memory budget. */
+  #hold(
+    copy: Uint8Array,
+    mode: ReadMode,
+    respond: Respond,
+    min: string,
+    requester: Requester,
+    sinceMs = this.#arrivalMs(requester),
+  ): void {
+    this.#change.wait((refusal) => {
+      if (refusal !== null) return respond(notReadyRefusal(refusal))
+      const waitedMs = this.#clock.now() - sinceMs
+      this.#admit(copy, mode, probedLate(respond), min, { ...requester, waitedMs }, isWatch(copy))
+    }, requester.account)
+  }
+
+  #arrivalMs({ waitedMs = 0 }: Requester): number {
+    return this.#clock.now() - waitedMs
+  }
+
+  /** Wraps the callback of a group of queries. An epoch that ends refuses those, instead of handing them over. */
+  #holdingAgain(group: Uint8Array, mode: ReadMode, respond: Respond, min: string, requester: Requester): Respond {
+    if (!mayWait(mode, requester, false)) return respond
+    const [copy, sinceMs] = [Uint8Array.from(group), this.#arrivalMs(requester)]
+    return (response) => {
+      const isRefused = response.outcome === 'refused' && response.code === ErrorCode.notReady
+      if (isRefused && this.#change.holds(requester.account)) this.#hold(copy, mode, respond, min, requester, sinceMs)
+      else respond(response)
+    }
   }
 
   /** See `Replica.readStale`. */
@@ -226,11 +288,20 @@ export class ClientRequests {
     // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
     // through the log, where the key is deleted first.
     const mayBypassLog = mode !== 'log' && to.expiries.before(group) === null
-    if (mayBypassLog && to.reads.submit(group, nowMs, null, respond, mode !== 'linearizable', requester)) return
+    const sinceMs = nowMs - (requester.waitedMs ?? 0)
+    if (mayBypassLog && to.reads.submit(group, sinceMs, null, respond, mode !== 'linearizable', requester)) return
     if (requester.onlyReads === true && mayWrite(group, to.options.machine))
       throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: propose this command instead')
-    to.proposals.submit(group, nowMs, respond, requester)
+    to.proposals.submit(group, nowMs, respond, requester, sinceMs + to.options.requestTimeoutMs)
   }
+}
+
+/**
+ * Whether a request may wait for a change of epoch. Put-backs and weak reads never do, and the calls of an embedding
+ * application wait in their `CallQueue`, where they can still be aborted.
+ */
+function mayWait(mode: ReadMode, { origin }: Requester, isWatching: boolean): boolean {
+  return origin === undefined && (isWatching || (mode !== 'stale' && mode !== 'min'))
 }
 
 /** Dispatches a group of queries. Throws an `EpaxosError` if it is refused immediately. */

@@ -21,6 +21,7 @@ import { ClusterShares } from '../base/shares.ts'
 import { WorkCredit } from '../base/work-credit.ts'
 import { type EpochStart, memberWith, peersIn } from '../checkpoints/epoch-start.ts'
 import { inSlices } from '../checkpoints/slices.ts'
+import { ChangeWait } from '../clients/change-wait.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
 import { MemoryLimit } from '../clients/writes/groups/memory-limit.ts'
 import { MemoryBudget } from '../flow/memory-budget.ts'
@@ -53,6 +54,7 @@ import { Upgrade } from './upgrade.ts'
 export class EpochRunner {
   /** The entry point for client requests. Operator requests are methods of the runner. */
   readonly requests: ClientRequests
+  readonly changeWait: ChangeWait
   readonly shared: SharedParts
   readonly node: NodeState
   readonly cluster: ClusterView
@@ -71,9 +73,8 @@ export class EpochRunner {
   #rollovers = 0
   /** Whether the current epoch was entered through a peer's checkpoint. */
   #hasFollowed = false
-  /** The last epoch that has ended while it served, and when, in ms; null once {@link isChanging} has expired. */
+  /** The last epoch that has ended while it served. */
   #changedEpoch = -1
-  #changeMs: number | null = null
   #stopMountWatch = () => {}
 
   constructor(given: EpochRunnerOptions<StateMachine>) {
@@ -100,7 +101,8 @@ export class EpochRunner {
       shares,
       listeners,
     }
-    this.requests = new ClientRequests(node, clock)
+    this.changeWait = new ChangeWait({ ...options, node, listeners })
+    this.requests = new ClientRequests(node, clock, this.changeWait)
     const reconfiguration = new Reconfiguration({ ...options, node, cluster, shares, memoryLimit })
     this.reconfiguration = reconfiguration
     const known = knownTo(identity)
@@ -158,9 +160,7 @@ export class EpochRunner {
 
   /** See `Requests.isChanging`. */
   get isChanging(): boolean {
-    if (this.#changeMs === null) return false
-    if (this.#options.clock.now() - this.#changeMs >= OUTAGE_SILENCE_MS) this.#changeMs = null
-    return this.#changeMs !== null && this.node.role.kind === 'member' && this.notReady !== null
+    return this.changeWait.isChanging
   }
 
   /** A member that restarts or reconnects after a change is merely behind, and its clients should fail over. */
@@ -168,7 +168,7 @@ export class EpochRunner {
     const { member } = this.node
     if (member?.outages.isServing !== true || member.epoch === this.#changedEpoch) return
     this.#changedEpoch = member.epoch
-    this.#changeMs = this.#options.clock.now()
+    if (!this.node.isClosing) this.changeWait.begin()
   }
 
   /** Restores the state, then listens and connects. */
@@ -200,6 +200,7 @@ export class EpochRunner {
 
   /** See `Requests.backup`. `takenAt`: now, in ISO 8601. */
   async backup(takenAt: string): Promise<Backup> {
+    if (this.isChanging) await new Promise((resume) => this.changeWait.wait(resume))
     if (this.notReady !== null) throw new EpaxosError(ErrorCode.notReady, this.notReady.text)
     return await this.member.backup(takenAt)
   }
@@ -213,6 +214,7 @@ export class EpochRunner {
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
   close(): Promise<void> {
     this.node.isClosing = true
+    this.changeWait.end()
     this.#closing ??= this.#close()
     return this.#closing
   }
@@ -246,6 +248,7 @@ export class EpochRunner {
   readonly #fail = (error: Error): void => {
     if (this.#failed) return
     this.#failed = true
+    this.changeWait.end()
     this.#notifyEpochWaiters()
     // An exception of the callback becomes an unhandled rejection, which no guard can hide.
     void new Promise(() => this.#options.failed(error))
@@ -270,7 +273,7 @@ export class EpochRunner {
       ...this.shared,
       time: keepsTime ? previous.time : undefined,
       // After a longer change, the clients may have failed over, as in an outage.
-      presumedReadyUntilMs: ((staysReady ? this.#changeMs : null) ?? Number.NEGATIVE_INFINITY) + OUTAGE_SILENCE_MS,
+      presumedReadyUntilMs: staysReady ? this.changeWait.sinceMs + OUTAGE_SILENCE_MS : Number.NEGATIVE_INFINITY,
       transport: this.#links.ofMember,
       engine,
       startNonce,
@@ -299,6 +302,7 @@ export class EpochRunner {
     // The identity changes only after a disk write, during which neither a transfer nor the bootstrap may start.
     this.node.otherEpochs?.stop()
     this.node.bootstrapGuard?.stop()
+    this.changeWait.isCarrying = true
     this.node.beginning = this.#begin(start, sessions)
     this.node.beginning.then(
       guarded(this.#abort, () => this.#resubmit(carried)),
@@ -379,6 +383,7 @@ export class EpochRunner {
   }
 
   #resubmit(carried: InFlight): void {
+    this.changeWait.isCarrying = false
     if (this.node.isClosing) return this.#refuseInFlight(carried, ErrorCode.closed, 'the replica is shutting down')
     // The carried requests have not executed in the previous epoch and never will.
     if (this.node.role.kind === 'member') return this.member.takeOver(carried)

@@ -4,6 +4,7 @@ import { TLSSocket } from 'node:tls'
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
+import { OUTAGE_SILENCE_MS } from '../../../consensus/node/base/requests.ts'
 import { GIVE_UP_MS } from '../../../consensus/node/flow/flow.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
 import { MIN_QUANTUM_WORK } from '../../../consensus/node/flow/work.ts'
@@ -71,9 +72,6 @@ const IDLE_MS = 50
 
 /** How often a paused socket is probed. */
 const PROBE_MS = 1000
-
-/** How often waiting commands check whether an epoch change has ended. */
-const EPOCH_POLL_MS = 50
 
 const NO_REPLY: Plan = alone(() => {})
 
@@ -191,6 +189,7 @@ export class RedisConnection implements Wire {
       this.session.endWait?.('gone')
       const { retries } = this.#pipeline
       retries.hasEnded = true
+      this.#account.end()
       // The client may have written elsewhere since, so the writes that have waited must not run.
       if (retries.hasWaited && this.#runtime.now() - this.session.lastMs >= GIVE_UP_MS) this.hangUp()
       else this.#advance()
@@ -548,7 +547,7 @@ export class RedisConnection implements Wire {
 
   /** Leaves the input unplanned, so that `PING` and `INFO` wait too. */
   #awaitEpoch(): false {
-    this.#runtime.after(EPOCH_POLL_MS, this.#yield()).unref()
+    this.#options.port.replica.awaitChange(this.#yield(), this.#account, OUTAGE_SILENCE_MS)
     return false
   }
 

@@ -1,0 +1,125 @@
+import type { Clock } from '../../base/clock.ts'
+import type { Listeners } from '../base/listeners.ts'
+import type { NotReady } from '../base/not-ready.ts'
+import { OUTAGE_SILENCE_MS, type Resume } from '../base/requests.ts'
+import type { Account } from '../flow/memory-budget.ts'
+
+/** Requests wait until a change has lasted this long, in ms, or half of the request timeout if that is less. */
+const MAX_WAIT_MS = 1000
+
+const TOO_LATE: NotReady = { kind: 'changing', text: 'the request could not wait for a membership change' }
+
+interface ChangeWaitOptions {
+  readonly node: { readonly notReady: NotReady | null; readonly role: { readonly kind: string } }
+  readonly listeners: Pick<Listeners, 'turn' | 'outage'>
+  readonly clock: Clock
+  readonly requestTimeoutMs: number
+}
+
+interface Waiter {
+  readonly resume: Resume
+  readonly account: Account | undefined
+  untilMs: number
+}
+
+/**
+ * Lets clients wait for a change of epoch, and resumes them in the order of their arrival. Limits count from the start
+ * of the change, so a cluster that does not recover from it delays its refusals only once.
+ */
+export class ChangeWait {
+  /** Whether the requests in flight are on their way to the next epoch. No later request may overtake them. */
+  isCarrying = false
+  /** When the last change began, in ms; minus infinity once it has expired or was ended. */
+  sinceMs: number = Number.NEGATIVE_INFINITY
+  readonly #options: ChangeWaitOptions
+  readonly #limitMs: number
+  #waiters: Waiter[] = []
+  #isWakeDue = false
+  /** When the next waiter expires, in ms, and the function that stops watching for that and for turns. */
+  #alarmMs = Number.POSITIVE_INFINITY
+  #stopWatching = () => {}
+
+  constructor(options: ChangeWaitOptions) {
+    this.#options = options
+    this.#limitMs = Math.min(MAX_WAIT_MS, options.requestTimeoutMs / 2)
+    options.listeners.outage.add(() => this.end())
+  }
+
+  /** Call it when an epoch ends in which the replica has served. */
+  begin(): void {
+    this.sinceMs = this.#options.clock.now()
+  }
+
+  /** Refuses all waiters, and lets nobody else wait for this change. */
+  end(): void {
+    this.sinceMs = Number.NEGATIVE_INFINITY
+    for (const waiter of this.#waiters) waiter.untilMs = Number.NEGATIVE_INFINITY
+    this.#wakeSoon()
+  }
+
+  /** See `Requests.isChanging`. */
+  get isChanging(): boolean {
+    if (this.sinceMs === Number.NEGATIVE_INFINITY) return false
+    const { node, clock } = this.#options
+    if (clock.now() - this.sinceMs >= OUTAGE_SILENCE_MS) this.sinceMs = Number.NEGATIVE_INFINITY
+    else if (node.role.kind === 'member') return this.isCarrying || node.notReady !== null
+    return false
+  }
+
+  /** Whether earlier requests have yet to reach the new epoch, although the replica may be ready. */
+  get hasBacklog(): boolean {
+    return this.isCarrying || this.#waiters.length > 0
+  }
+
+  /** Whether a request of this client, arriving now, has to {@link wait} and may do so. */
+  holds(account?: Account): boolean {
+    if (account?.hasEnded === true || this.#options.clock.now() >= this.sinceMs + this.#limitMs) return false
+    return this.#waiters.length > 0 || this.isChanging
+  }
+
+  /** See `Requests.awaitChange`. */
+  wait(resume: Resume, account?: Account, limitMs = this.#limitMs): void {
+    const untilMs = account?.hasEnded === true ? Number.NEGATIVE_INFINITY : this.sinceMs + limitMs
+    if (account !== undefined) account.onEnd = this.#wakeSoon
+    this.#add({ resume, account, untilMs })
+  }
+
+  #add(waiter: Waiter): void {
+    const { untilMs } = waiter
+    this.#waiters.push(waiter)
+    if (untilMs >= this.#alarmMs) return
+    const { clock, listeners } = this.#options
+    this.#stopWatching()
+    const stopTimer = clock.every(Math.max(1, Math.ceil(untilMs - clock.now())), this.#wakeSoon)
+    const stopTurns = listeners.turn.add(() => this.isChanging || this.#wakeSoon())
+    this.#alarmMs = untilMs
+    this.#stopWatching = () => {
+      stopTimer()
+      stopTurns()
+    }
+  }
+
+  /** Waking after the pending I/O keeps it out of the turn, and reveals the clients that have just left. */
+  readonly #wakeSoon = (): void => {
+    if (this.#isWakeDue || this.#waiters.length === 0) return
+    this.#isWakeDue = true
+    this.#options.clock.soon(() => this.#wake())
+  }
+
+  #wake(): void {
+    const { node, clock, listeners } = this.#options
+    const [waiters, nowMs, { isChanging }] = [this.#waiters, clock.now(), this]
+    this.#waiters = []
+    this.#isWakeDue = false
+    this.#alarmMs = Number.POSITIVE_INFINITY
+    this.#stopWatching()
+    for (const waiter of waiters) {
+      const { resume, account, untilMs } = waiter
+      if (nowMs >= untilMs || account?.hasEnded === true) resume(node.notReady ?? TOO_LATE)
+      else if (isChanging) this.#add(waiter)
+      else resume(node.notReady)
+    }
+    // Between two epochs there is no turn that would flush the refusals.
+    listeners.turn.emit()
+  }
+}
