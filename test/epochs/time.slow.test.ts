@@ -109,7 +109,7 @@ test('no request fails for lack of the time while the epoch changes', async () =
   }
   const seen = new Set(await settled(world, Promise.all(outcomes)))
   assert.is(one.epoch, 1)
-  assert.equal([...seen].sort(), ['done', 'not_ready'])
+  assert.equal([...seen], ['done'])
 })
 
 test('the next epoch keeps the agreed time while a member is down and the other two clocks differ', async () => {

@@ -50,7 +50,7 @@ export class ChangeWait {
     this.sinceMs = this.#options.clock.now()
   }
 
-  /** Refuses all waiters, and lets nobody else wait for this change. */
+  /** Refuses all waiters, and lets no other client wait for this change. */
   end(): void {
     this.sinceMs = Number.NEGATIVE_INFINITY
     for (const waiter of this.#waiters) waiter.untilMs = Number.NEGATIVE_INFINITY
@@ -66,15 +66,10 @@ export class ChangeWait {
     return false
   }
 
-  /** Whether earlier requests have yet to reach the new epoch, although the replica may be ready. */
-  get hasBacklog(): boolean {
-    return this.isCarrying || this.#waiters.length > 0
-  }
-
-  /** Whether a request of this client, arriving now, has to {@link wait} and may do so. */
+  /** Whether a new request of this client must {@link wait}: for the change, or behind those that have waited. */
   holds(account?: Account): boolean {
-    if (account?.hasEnded === true || this.#options.clock.now() >= this.sinceMs + this.#limitMs) return false
-    return this.#waiters.length > 0 || this.isChanging
+    if (!this.isChanging && this.#waiters.length === 0) return false
+    return account?.hasEnded !== true && this.#options.clock.now() < this.sinceMs + this.#limitMs
   }
 
   /** See `Requests.awaitChange`. */

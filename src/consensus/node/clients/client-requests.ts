@@ -145,16 +145,11 @@ export class ClientRequests {
   ): void {
     const consistency = mode === 'ordered' || mode === 'local' ? 'linearizable' : mode
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
-    const change = this.#change
-    if (
-      (reason !== null || change.hasBacklog) &&
-      mayWait(mode, requester, isWatching) &&
-      change.holds(requester.account)
-    )
-      return this.#hold(Uint8Array.from(group), mode, counted, min, requester)
-    // The library would fail over if its ping, an empty stale read, were refused or delayed.
-    if (mode === 'stale' && group.length === PING.length && change.holds() && Buffer.compare(group, PING) === 0)
-      return counted(PONG)
+    if (this.#change.sinceMs > Number.NEGATIVE_INFINITY && this.#change.holds(requester.account)) {
+      if (mayWait(mode, requester, isWatching)) return this.#hold(Uint8Array.from(group), mode, counted, min, requester)
+      // The library would fail over if its ping, an empty stale read, were refused or delayed.
+      if (mode === 'stale' && Buffer.compare(group, PING) === 0) return counted(PONG)
+    }
     // A put-back must not wait for a replica that may never catch up.
     if (reason !== null && !(requester.origin === 'replica' && canPropose(reason)))
       return counted(notReadyRefusal(reason))
