@@ -5,11 +5,11 @@ import { ResultReader } from '../../src/consensus/execution/results.ts'
 import type { GroupResponse } from '../../src/consensus/node/base/requests.ts'
 import type { Member } from '../../src/consensus/node/member/member.ts'
 import { get } from '../../src/store/encoding/calls.ts'
-import { putCommand } from '../../src/store/encoding/commands.ts'
+import { getCommand, putCommand } from '../../src/store/encoding/commands.ts'
 import type { ReplicaRun } from '../simulator/cluster/replica-run.ts'
 import type { World } from '../simulator/cluster/world.ts'
 import { some } from '../support/volumes.ts'
-import { type Connect, type Costs, noticedDuring, redisClient, rollOver, uniformCluster } from './pause.ts'
+import { type Connect, type Costs, noticedDuring, plainClient, redisClient, rollOver, uniformCluster } from './pause.ts'
 import { askGroup, type Replica, reached, settled, startLearner } from './steps.ts'
 
 /** What clients notice of a change of epoch, on virtual time. */
@@ -19,9 +19,6 @@ const test = suite('the pause of a change')
 const MAX_ROUND_TRIPS = 7
 const MAX_SYNCS = 14
 
-/** The interval at which a Redis connection checks whether the change has ended. */
-const POLL_MS = 50
-
 /** Here a link that closes loses its frames in flight, unlike TCP. Two syncs are enough for the last ones to arrive. */
 const NEAR: Costs = { roundTripMs: 1, syncMs: 2 }
 const FAR: Costs = { roundTripMs: 16, syncMs: 4 }
@@ -29,6 +26,8 @@ const FAR: Costs = { roundTripMs: 16, syncMs: 4 }
 const CLIENTS: Record<string, Connect> = {
   'Redis SET': redisClient((key) => ['SET', key, 'value']),
   'Redis GET': redisClient((key) => ['GET', key]),
+  'a write': plainClient((key) => putCommand(key, 'value'), 'log'),
+  'a read': plainClient(getCommand, 'linearizable'),
 }
 
 type Change = (world: World, asked: Replica) => Promise<void>
@@ -75,7 +74,7 @@ for (const [name, change] of Object.entries(CHANGES)) {
       if (name === 'an upgrade') await restartWithLaterBinary(world)
       if (down > 0) world.replicas.at(-1)?.crash()
       await world.run(600)
-      const maxMs = MAX_ROUND_TRIPS * costs.roundTripMs + MAX_SYNCS * costs.syncMs + POLL_MS
+      const maxMs = MAX_ROUND_TRIPS * costs.roundTripMs + MAX_SYNCS * costs.syncMs
       for (const [kind, noticed] of await noticedDuring(world, [zero, one], CLIENTS, () => change(world, zero))) {
         const what = `${kind}, ${members} members, ${down} down, ${costs.roundTripMs} ms apart`
         const errors = [...noticed.errors].filter(

@@ -1,4 +1,6 @@
 import * as assert from 'uvu/assert'
+import { encodeGroup } from '../../src/consensus/execution/groups.ts'
+import type { ReadMode } from '../../src/consensus/node/base/requests.ts'
 import { rolloverOf } from '../../src/consensus/node/epochs/changes.ts'
 import { Failure, type RedisCommand } from '../simulator/applications/redis-client.ts'
 import { Servers } from '../simulator/applications/servers.ts'
@@ -53,6 +55,17 @@ export function redisClient(commandOf: (key: string) => RedisCommand): Connect {
       return reply instanceof Failure ? reply.text : null
     }
   }
+}
+
+/** A client that enters the replica as the HTTP port and the WebSocket of the library do, and never retries. */
+export function plainClient(commandOf: (key: string) => Uint8Array, mode: ReadMode): Connect {
+  return ({ replica }) =>
+    (key) =>
+      new Promise((resolve) =>
+        replica.read(encodeGroup([commandOf(key)]), mode, (response) =>
+          resolve(response.outcome === 'done' ? null : `${response.code}: ${response.message}`),
+        ),
+      )
 }
 
 /** What the clients of one kind have noticed. */
