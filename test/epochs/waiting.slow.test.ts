@@ -149,7 +149,7 @@ for (const event of ['an outage', 'a shutdown', 'a half-close', 'a closed connec
       assert.is(await within(800, write), undefined)
       if (event === 'an outage') runner.shared.listeners.outage.emit()
       else if (event === 'a shutdown') void runner.close()
-      else if (event === 'a half-close') account.end()
+      else if (event === 'a half-close') account.hasEnded = true
       else if (event === 'a closed connection') account.close()
       else process.blocks(300, 0)
       resume()

@@ -104,7 +104,7 @@ export class HttpConnection {
     })
     // The client may have written elsewhere since it gave up, so the requests that have waited must not run.
     socket.on('end', () => {
-      this.account.end()
+      this.account.hasEnded = true
       if (!this.#hasWaited || performance.now() - this.#readMs < GIVE_UP_MS) return
       if (this.#awaitsQuantum) this.#cutOff()
       else this.closeAfterResponse()

@@ -7,6 +7,9 @@ import type { Account } from '../flow/memory-budget.ts'
 /** Requests wait until a change has lasted this long, in ms, or half of the request timeout if that is less. */
 const MAX_WAIT_MS = 1000
 
+/** How often the waiters are checked for an expired limit or a client that has left, in ms. */
+const CHECK_MS = 10
+
 const TOO_LATE: NotReady = { kind: 'changing', text: 'the request could not wait for a membership change' }
 
 interface ChangeWaitOptions {
@@ -35,9 +38,8 @@ export class ChangeWait {
   readonly #limitMs: number
   #waiters: Waiter[] = []
   #isWakeDue = false
-  /** When the next waiter expires, in ms, and the function that stops watching for that and for turns. */
-  #alarmMs = Number.POSITIVE_INFINITY
-  #stopWatching = () => {}
+  /** Cancel the timer and the turn listener, which exist only while a client waits. */
+  #stops: (() => void)[] = []
 
   constructor(options: ChangeWaitOptions) {
     this.#options = options
@@ -74,24 +76,10 @@ export class ChangeWait {
 
   /** See `Requests.awaitChange`. */
   wait(resume: Resume, account?: Account, limitMs = this.#limitMs): void {
-    const untilMs = account?.hasEnded === true ? Number.NEGATIVE_INFINITY : this.sinceMs + limitMs
-    if (account !== undefined) account.onEnd = this.#wakeSoon
-    this.#add({ resume, account, untilMs })
-  }
-
-  #add(waiter: Waiter): void {
-    const { untilMs } = waiter
-    this.#waiters.push(waiter)
-    if (untilMs >= this.#alarmMs) return
+    this.#waiters.push({ resume, account, untilMs: this.sinceMs + limitMs })
+    if (this.#stops.length > 0) return
     const { clock, listeners } = this.#options
-    this.#stopWatching()
-    const stopTimer = clock.every(Math.max(1, Math.ceil(untilMs - clock.now())), this.#wakeSoon)
-    const stopTurns = listeners.turn.add(() => this.isChanging || this.#wakeSoon())
-    this.#alarmMs = untilMs
-    this.#stopWatching = () => {
-      stopTimer()
-      stopTurns()
-    }
+    this.#stops = [clock.every(CHECK_MS, this.#wakeSoon), listeners.turn.add(() => this.isChanging || this.#wakeSoon())]
   }
 
   /** Waking after the pending I/O keeps it out of the turn, and reveals the clients that have just left. */
@@ -106,14 +94,13 @@ export class ChangeWait {
     const [waiters, nowMs, { isChanging }] = [this.#waiters, clock.now(), this]
     this.#waiters = []
     this.#isWakeDue = false
-    this.#alarmMs = Number.POSITIVE_INFINITY
-    this.#stopWatching()
     for (const waiter of waiters) {
       const { resume, account, untilMs } = waiter
       if (nowMs >= untilMs || account?.hasEnded === true) resume(node.notReady ?? TOO_LATE)
-      else if (isChanging) this.#add(waiter)
+      else if (isChanging) this.#waiters.push(waiter)
       else resume(node.notReady)
     }
+    if (this.#waiters.length === 0) for (const stop of this.#stops.splice(0)) stop()
     // Between two epochs there is no turn that would flush the refusals.
     listeners.turn.emit()
   }

@@ -65,9 +65,8 @@ export class Account {
   /** The bytes that it has taken or reserved, and not released. */
   bytes = 0
   isClosed = false
-  /** Whether the client has ended its input or is gone, and who wants to know. See {@link end}. */
+  /** Whether the client has ended its input or is gone. It may have failed over, so it awaits no change of epoch. */
   hasEnded = false
-  onEnd: (() => void) | null = null
   /** Null for a part of this process, which cannot be disconnected, and after {@link close}. */
   client: BudgetClient | null
   /** For the budget: its waiting reservation, and those of its replies, of which only the first is in the queue. */
@@ -122,12 +121,6 @@ export class Account {
 
   release(bytes: number): void {
     if (!this.isClosed) this.#budget.release(this, this.bytes - less(this.bytes, bytes, 'bytes of an account'))
-  }
-
-  /** Notes that the client may have failed over, so that none of its requests waits for a change of epoch. */
-  end(): void {
-    this.hasEnded = true
-    this.onEnd?.()
   }
 
   /** Releases everything. Idempotent. */
@@ -312,8 +305,7 @@ export class MemoryBudget {
   }
 
   close(account: Account): void {
-    account.isClosed = true
-    account.end()
+    account.isClosed = account.hasEnded = true
     this.#accounts.delete(account)
     if (account.client !== null) this.#addIdle(-CONNECTION_BYTES - account.client.extraBytes)
     this.cancel(account)

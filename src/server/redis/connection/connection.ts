@@ -188,8 +188,7 @@ export class RedisConnection implements Wire {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
       const { retries } = this.#pipeline
-      retries.hasEnded = true
-      this.#account.end()
+      retries.hasEnded = this.#account.hasEnded = true
       // The client may have written elsewhere since, so the writes that have waited must not run.
       if (retries.hasWaited && this.#runtime.now() - this.session.lastMs >= GIVE_UP_MS) this.hangUp()
       else this.#advance()
