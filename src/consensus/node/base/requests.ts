@@ -105,8 +105,8 @@ export interface Requester {
    * executes several times leaves that of its last attempt. Writes of a session have none.
    */
   readonly profiles?: unknown[]
-  /** Set by the replica: how long the group has waited for a change of epoch, in ms. It counts towards the timeout. */
-  readonly waitedMs?: number
+  /** Set by the replica: when a group that waits for a change of epoch arrived, in ms. Its timeout runs from then. */
+  readonly sinceMs?: number
 }
 
 /**

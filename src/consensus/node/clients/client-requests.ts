@@ -180,32 +180,21 @@ export class ClientRequests {
   }
 
   /** Admits the group again after the change of epoch. Its port has counted it against the memory budget. */
-  #hold(
-    copy: Uint8Array,
-    mode: ReadMode,
-    respond: Respond,
-    min: string,
-    requester: Requester,
-    sinceMs = this.#arrivalMs(requester),
-  ): void {
+  #hold(copy: Uint8Array, mode: ReadMode, respond: Respond, min: string, requester: Requester): void {
+    const held = { sinceMs: this.#clock.now(), ...requester }
     this.#change.wait((refusal) => {
-      if (refusal !== null) return respond(notReadyRefusal(refusal))
-      const waitedMs = this.#clock.now() - sinceMs
-      this.#admit(copy, mode, probedLate(respond), min, { ...requester, waitedMs }, isWatch(copy))
+      if (refusal !== null) respond(notReadyRefusal(refusal))
+      else this.#admit(copy, mode, probedLate(respond), min, held, isWatch(copy))
     }, requester.account)
-  }
-
-  #arrivalMs({ waitedMs = 0 }: Requester): number {
-    return this.#clock.now() - waitedMs
   }
 
   /** Wraps the callback of a group of queries. An epoch that ends refuses those, instead of handing them over. */
   #holdingAgain(group: Uint8Array, mode: ReadMode, respond: Respond, min: string, requester: Requester): Respond {
     if (!mayWait(mode, requester, false)) return respond
-    const [copy, sinceMs] = [Uint8Array.from(group), this.#arrivalMs(requester)]
+    const [copy, held] = [Uint8Array.from(group), { sinceMs: this.#clock.now(), ...requester }]
     return (response) => {
       const isRefused = response.outcome === 'refused' && response.code === ErrorCode.notReady
-      if (isRefused && this.#change.holds(requester.account)) this.#hold(copy, mode, respond, min, requester, sinceMs)
+      if (isRefused && this.#change.holds(requester.account)) this.#hold(copy, mode, respond, min, held)
       else respond(response)
     }
   }
@@ -283,7 +272,7 @@ export class ClientRequests {
     // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
     // through the log, where the key is deleted first.
     const mayBypassLog = mode !== 'log' && to.expiries.before(group) === null
-    const sinceMs = nowMs - (requester.waitedMs ?? 0)
+    const { sinceMs = nowMs } = requester
     if (mayBypassLog && to.reads.submit(group, sinceMs, null, respond, mode !== 'linearizable', requester)) return
     if (requester.onlyReads === true && mayWrite(group, to.options.machine))
       throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: propose this command instead')

@@ -227,7 +227,7 @@ export class Reads implements TurnPart {
    */
   query(bytes: Uint8Array, needed: Needed, respond: Respond, requester = ANY_REQUESTER): void {
     this.#checkQueries(bytes)
-    const group = this.#queries.add(bytes, this.#options.clock.now() - (requester.waitedMs ?? 0), respond, requester)
+    const group = this.#queries.add(bytes, requester.sinceMs ?? this.#options.clock.now(), respond, requester)
     this.hasWork = true
     if (needed === 'stale') {
       group.left = 0
