@@ -299,10 +299,10 @@ export class EpochRunner {
    * @param sessions set if the state machine already has the state of that checkpoint, so that no restore is needed
    */
   #advance(start: EpochStart, carried: InFlight, sessions: SessionRegistry | null): void {
+    this.changeWait.isCarrying = true
     // The identity changes only after a disk write, during which neither a transfer nor the bootstrap may start.
     this.node.otherEpochs?.stop()
     this.node.bootstrapGuard?.stop()
-    this.changeWait.isCarrying = true
     this.node.beginning = this.#begin(start, sessions)
     this.node.beginning.then(
       guarded(this.#abort, () => this.#resubmit(carried)),
