@@ -4,6 +4,7 @@ import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../src/consensus/execution/results.ts'
 import { encodeWatch, FROM_NOW } from '../../src/consensus/execution/watch.ts'
 import { ANY_REQUESTER, REPLICA_ITSELF, type ReadMode, type Requester } from '../../src/consensus/node/base/requests.ts'
+import type { EpochStart } from '../../src/consensus/node/checkpoints/epoch-start.ts'
 import { rolloverOf } from '../../src/consensus/node/epochs/changes.ts'
 import { readResult } from '../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand } from '../../src/store/encoding/commands.ts'
@@ -119,6 +120,21 @@ test('a change that takes over a second refuses those that wait, and later ones 
     resume()
     assert.is(await ask(site, INCREMENT), '1')
   }))
+
+test('a member that the change removes refuses at once, so that its clients fail over', () =>
+  withSites(
+    async ({ sites: [, , site], sleep }) => {
+      const { member } = site.runner
+      const change = site.runner.change({ kind: 'remove', id: 2 }, true)
+      const { ended } = member.options
+      Object.assign(member.options, { ended: (next: EpochStart) => void sleep(500).then(() => ended(next)) })
+      while (!member.executor.closed) await sleep(0.1)
+      assert.ok(site.runner.isChanging)
+      assert.is(await Promise.race([ask(site, INCREMENT), sleep(0)]), REFUSED)
+      await change
+    },
+    { roundTripMs: LAN_MS },
+  ))
 
 test('the wait counts towards the request timeout', () =>
   withStalledChange(async ({ site, sleep, within, resume }) => {

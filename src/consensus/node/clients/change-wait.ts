@@ -35,7 +35,7 @@ export class ChangeWait {
   /** When the last change began, in ms; minus infinity once it has expired or was ended. */
   sinceMs: number = Number.NEGATIVE_INFINITY
   readonly #options: ChangeWaitOptions
-  readonly #limitMs: number
+  #limitMs: number
   #waiters: Waiter[] = []
   #isWakeDue = false
   /** Cancel the timer and the turn listener, which exist only while a client waits. */
@@ -47,8 +47,9 @@ export class ChangeWait {
     options.listeners.outage.add(() => this.end())
   }
 
-  /** Call it when an epoch ends in which the replica has served. */
-  begin(): void {
+  /** Call it when an epoch ends in which the replica has served. A request to a removed one would wait in vain. */
+  begin(isRemoved: boolean): void {
+    if (isRemoved) this.#limitMs = 0
     this.sinceMs = this.#options.clock.now()
   }
 

@@ -2,7 +2,7 @@ import { asError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Engine } from '../../../core/engine/engine.ts'
 import { loadEngine } from '../../../core/engine/index.ts'
 import { isSameClusterVersion } from '../../../core/protocol/cluster-version.ts'
-import { addressesOf, Epochs, haveSameMembers, type Membership } from '../../../core/protocol/membership.ts'
+import { addressesOf, Epochs, haveSameMembers, type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import { OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { MachineGate } from '../../execution/machine-gate.ts'
@@ -168,7 +168,8 @@ export class EpochRunner {
     const { member } = this.node
     if (member?.outages.isServing !== true || member.epoch === this.#changedEpoch) return
     this.#changedEpoch = member.epoch
-    if (!this.node.isClosing) this.changeWait.begin()
+    const { next } = member.options.epochs
+    if (!this.node.isClosing) this.changeWait.begin(next !== null && rowOf(next, this.id) < 0)
   }
 
   /** Restores the state, then listens and connects. */
