@@ -32,7 +32,7 @@ export type Explanation = ReturnType<typeof explainInstance>
 
 /**
  * Explains one instance: a description in sentences, and the time at which each replica reached each phase, in ms after
- * the earliest event.
+ * the proposal, or else after the earliest event.
  *
  * @param title `ROW.SLOT`
  * @param accounts the traces of the replicas that responded
@@ -41,11 +41,13 @@ export type Explanation = ReturnType<typeof explainInstance>
 export function explainInstance(title: string, accounts: readonly InstanceReport[], idOf = (row: number) => row) {
   const events = accounts.flatMap((account) => account.events)
   const known = events.filter(({ atMs }) => atMs > 0)
-  const firstMs = Math.min(...known.map(({ atMs }) => atMs))
+  // The clocks differ by a millisecond or more, so a peer can seem to have the instance before its proposer.
+  const proposed = known.find(({ replica, row, phase }) => replica === row && phase === 'preaccepted')
+  const firstMs = proposed?.atMs ?? Math.min(...known.map(({ atMs }) => atMs))
   const timed = accounts.filter((account) => account.events.some(({ atMs }) => atMs > 0))
   const replicas = timed.map((account) => {
     const afterMs: Partial<Record<Phase, number>> = {}
-    for (const { phase, atMs } of account.events) if (atMs > 0) afterMs[phase] ??= atMs - firstMs
+    for (const { phase, atMs } of account.events) if (atMs > 0) afterMs[phase] ??= Math.max(atMs - firstMs, 0)
     return { replica: idOf(account.replica), afterMs }
   })
   if (events.length === 0) return { title, sentences: [whyNothing(accounts)], replicas }

@@ -34,6 +34,14 @@ test('names the proposer, the commit path, and each wait for a dependency', () =
   assert.equal(replicas[0], { replica: 0, afterMs: { preaccepted: 10, committed: 30, executed: 65 } })
 })
 
+test('times count from the proposal, even if the clock of a peer is behind', () => {
+  const { replicas } = explainInstance('1.8', [account(0, { preaccepted: 999.5 }), account(1, { preaccepted: 1000 })])
+  assert.equal(
+    replicas.map(({ afterMs }) => afterMs.preaccepted),
+    [0, 0],
+  )
+})
+
 test('a dependency, a delay or the slow path alone is not blamed on a conflict', () => {
   const report = account(1, { preaccepted: 1000, committed: 1020, executed: 1026 }, { conflicts: [] })
   const events = report.events.map((event) => ({ ...event, path: 'slow' as const }))
