@@ -137,9 +137,11 @@ test('of two equal volumes, one that refuses writes stops no peer while the othe
 test('it stops no writes while a healthy member is late', async () => {
   const cluster = await outgrown([LARGE_MIB, LARGE_MIB, SMALL_MIB])
   cluster.bandwidths.set(1, 300)
+  // The last overwrite brings the backlog to about half of the journal's share, so the epoch may then roll over.
+  const share = cluster.replica(0).runner?.member.checkpointer?.share
   // These overwrites exceed a quarter of the small volume, and leave it space to vote.
   assert.is(await cluster.overwrite([0], 80), 80)
-  assert.equal(cluster.replica(0).runner?.member.checkpointer?.share.late, [1])
+  assert.equal(share?.late, [1])
 })
 
 test('a majority of such volumes binds the cluster, whose data can be deleted', async () => {
