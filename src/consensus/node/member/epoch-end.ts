@@ -235,8 +235,10 @@ export class EpochEnd {
    * itself and is not fetching a checkpoint of its own epoch. It starts no such fetch from now on.
    */
   makeWay(): boolean {
-    const { state, options, catchUp, executor } = this.#member
+    const { state, options, core, catchUp, executor } = this.#member
     if (!state.isRunning || !options.epochs.isOpen) return false
+    // It is about to stop, and the operator must learn of that: the majority may be the side that is wrong.
+    if (core.isOutvoted) return false
     catchUp?.overtake()
     return !executor.paused
   }
