@@ -530,6 +530,7 @@ async function cutInTime(): Promise<void> {
   const world = await bootstrapped(3, { bytesPerMs: 1e6 })
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   const has = (key: string) => listsOf(zero, [key]).get(key)?.length !== 0
+  await reached(world, () => [one, two].every(({ runner }) => runner?.node.linked.size === 2), 'all links are up')
   for (const id of [1, 2]) world.network.cut(id, 0)
   const backup = zero.runner?.backup('') as Promise<Backup>
   await world.run(10)
