@@ -298,7 +298,8 @@ export class Checkpointer implements TurnPart {
     // With a queue of long commands, every turn would end inside a component.
     if (this.#flushed) this.#options.executor.atPoint = true
     this.#flushed = false
-    if (!isPoint) return
+    // The state of a closed epoch belongs in the closing checkpoint, which alone says that the epoch has ended.
+    if (!isPoint || this.#options.executor.closed) return
     this.#begin(nowMs)
     this.#options.executor.atPoint = false
   }
