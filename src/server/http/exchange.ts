@@ -465,18 +465,21 @@ export class HttpReply {
   }
 
   /**
-   * Streams a long body with backpressure, pausing after each chunk. If a chunk cannot be read, destroys the
+   * Streams a long body with backpressure, pausing between chunks. If a chunk cannot be read, destroys the
    * connection, so that the client sees a truncated body, and resolves with the error. Otherwise resolves when the body
    * is sent or the client has disconnected.
    */
   async stream(type: ContentType, bytes: number, pieces: Iterable<Uint8Array>): Promise<Error | undefined> {
     const { response } = this
     if (!this.#begin({ 'Content-Type': type, 'Content-Length': bytes })) return undefined
+    let leftBytes = bytes
     try {
       for (const piece of pieces) {
+        leftBytes -= piece.length
         await this.#writeHeld(piece)
-        // Always pause: a fast client drains the socket within the same turn, and the replica has other work.
-        await pause(PIECE_PAUSE_MS)
+        // A fast client drains the socket within the same turn, and the replica has other work. After the last piece,
+        // the client may send its next request at once, which must find this one finished.
+        if (leftBytes > 0) await pause(PIECE_PAUSE_MS)
         if (response.destroyed) return undefined
       }
       response.end()
