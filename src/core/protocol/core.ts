@@ -265,9 +265,9 @@ export class Core extends Context {
     return true
   }
 
-  /** Returns, per key and row, the last writer of the key if it has not executed here; see `Engine.writersBeyond`. */
-  unexecutedWriters(keys: Uint32Array): Float64Array {
-    return this.engine.writersBeyond(keys, this.executed.vector)
+  /** Returns, per key and row, the last writer of the key beyond the executed prefixes; see `Engine.writersBeyond`. */
+  unexecutedWriters(keys: Uint32Array, executed = this.executed.vector): Float64Array {
+    return this.engine.writersBeyond(keys, executed)
   }
 
   /**

@@ -46,8 +46,8 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a quorum read ignores the namespace of its key', 'reads', {
     file: 'consensus/node/clients/reads/reads.ts',
-    from: '[reader.index] = keys.namespace\n',
-    to: '[reader.index] = null\n',
+    from: '#count++] = keys.namespace\n',
+    to: '#count++] = null\n',
   }),
   mutant('application: a Redis connection has several groups in flight without a stream', 'writes', {
     file: 'server/redis/connection/pipeline.ts',

@@ -154,7 +154,8 @@ export type { Consistency }
 /**
  * `ordered` is `linearizable` for a pipeline: each read of the group behaves as if it had been submitted after the
  * response to the one before. That holds up to the first read without a result (`crowded`, for example); the caller
- * must repeat that read and all later ones.
+ * must repeat that read and all later ones. On a LAN, a read of several keys may bypass the log too. It gets no result
+ * if one of its keys is written meanwhile, so the caller must repeat it with `log`.
  *
  * `local` reads the local state of a ready replica, which may lack the writes that other replicas have acknowledged in
  * the last {@link MAX_LOCAL_AGE_MS}. If the state may be older, or a key may have expired, the group is `ordered`.

@@ -269,8 +269,7 @@ export class ClientRequests {
     }
     const isLocal = mode === 'local' && this.#isFresh
     if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester)
-    // Only the log can order a read of several keys, or a command that names no key. A read of an expired key also goes
-    // through the log, where the key is deleted first.
+    // A read of an expired key goes through the log, where the key is deleted first.
     const mayBypassLog = mode !== 'log' && to.expiries.before(group) === null
     const { sinceMs = nowMs } = requester
     if (mayBypassLog && to.reads.submit(group, sinceMs, null, respond, mode !== 'linearizable', requester)) return

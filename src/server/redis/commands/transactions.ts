@@ -37,7 +37,7 @@ export const TRANSACTIONS: CommandGroup = {
 /** Watched keys and queued commands share a limit of 65,535 per transaction. */
 const MAX_WATCHED = 8192
 
-/** A `WATCH` of more keys is one read in the log, so that a few clients cannot fill the queue of quorum reads. */
+/** A `WATCH` of more keys is one multi-key read, so that a few clients cannot fill the queue of quorum reads. */
 const MAX_QUORUM_READS = 256
 
 function multi({ session }: RedisCall): Plan {

@@ -61,7 +61,7 @@ export interface FollowUp {
 export class PlanGroup {
   /** A later group that writes is in flight. It may have been applied, so no read of this one can be repeated. */
   hasLaterWrite = false
-  /** Whether the group writes, or has a read that no quorum read can serve. */
+  /** Whether the group writes, or has a read that goes through the log across regions. */
   needsLog = false
   /** Whether the group reads the local state: it has store commands, and the plan of each {@link Plan.isLocal}. */
   isLocal = false
@@ -96,6 +96,8 @@ export class PlanGroup {
   #isLong = false
   /** Each operation of the first plan is a store command of its own: see {@link Plan.isDivisible}. */
   #isDivided = false
+  /** Whether a transaction depends on watched keys, so that its reads go through the log on a LAN too. */
+  #isConditional = false
 
   get isEmpty(): boolean {
     return this.plans.length === 0
@@ -183,6 +185,7 @@ export class PlanGroup {
       this.work += bytes + this.extraWork
       this.isMixed ||= isMixed
       this.holdsWrites ||= plan.holdsWrites === true
+      this.#isConditional ||= plan.conditions !== undefined && plan.operations.length > 0
       this.#reads &&= plan.reads
       this.needsLog ||= !plan.reads || plan.needsLog === true || (plan.operations.length > 1 && !isDivided)
     }
@@ -206,9 +209,10 @@ export class PlanGroup {
     if (this.isLocal) asked.read(group, 'local', respond, '', requester)
     // The reads of one plan have no order, so a concurrent write of one key does not send the others to the log.
     else if (this.#isDivided && this.plans.length === 1) asked.read(group, 'linearizable', respond, '', requester)
-    else if (this.#reads)
-      asked.read(group, this.isRepeat || requester.stream ? 'log' : 'ordered', respond, '', requester)
-    else asked.submit(group, respond, requester)
+    else if (this.#reads) {
+      const isLogged = this.isRepeat || this.#isConditional || requester.stream
+      asked.read(group, isLogged ? 'log' : 'ordered', respond, '', requester)
+    } else asked.submit(group, respond, requester)
   }
 
   /** The client never gets these results of the group: puts back what its pops have removed. */

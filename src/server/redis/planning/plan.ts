@@ -22,7 +22,7 @@ export interface Plan {
   readonly command?: Uint8Array
   /** The plan only reads, so it is safe to retry. */
   readonly reads: boolean
-  /** The plan reads several keys, so no quorum read can serve it. */
+  /** The plan reads several keys, so it goes through the log across regions. */
   readonly needsLog?: boolean
   /** The plan may read the local state of the replica, even if it {@link needsLog} otherwise. */
   readonly isLocal?: boolean

@@ -47,8 +47,10 @@ export interface ReadGroup {
   readonly queue: ReadQueue
   /** How much the group counts towards the limit of its queue. */
   readonly count: number
-  /** The reads that the group waits for: one per command, or one for all queries. */
+  /** The reads that the group waits for: one per key, or one for all queries. */
   readonly reads: StateRead[]
+  /** Per command, where its reads end in {@link reads}; null if each command reads one key. */
+  ends: readonly number[] | null
   /** The number of unfinished reads. */
   left: number
   open: boolean
@@ -126,6 +128,11 @@ export class ReadQueue {
     this.#max = max
   }
 
+  /** Whether the queue stays within a share of its limits with one more group. */
+  hasRoom(share: number, count: number, bytes: number): boolean {
+    return this.#count + count <= share * this.#max && this.#bytes + bytes <= share * MAX_OPEN_BYTES
+  }
+
   /** Adds a group that counts as `count` reads, and copies its bytes. Throws an `EpaxosError` with code `busy`. */
   add(bytes: Uint8Array, sinceMs: number, respond: Respond, requester: Requester, count = 1): ReadGroup {
     if (this.#count + count > this.#max || this.#bytes + bytes.length > MAX_OPEN_BYTES) {
@@ -139,6 +146,7 @@ export class ReadQueue {
       queue: this,
       count,
       reads: [],
+      ends: null,
       left: count,
       open: true,
       partial: false,

@@ -34,6 +34,15 @@ export const PARTIAL_AFTER_MS = 100
 /** The size of the cache of keys through which reads of the same key in one turn are coalesced. */
 const RECENT_KEYS = 1 << 10
 
+/** Multi-key reads go through the log while more than this share of the queue is in use, which leaves room for others. */
+const MULTI_KEY_SHARE = 1 / 4
+
+/** A command with more keys and namespaces goes through the log. */
+const MAX_COMMAND_KEYS = 1 << 10
+
+/** A key that was written in the last one to two such periods, in ms, will probably be written during a probe too. */
+const HOT_MS = 5
+
 /** The time per turn for queries, including their preparation. */
 const QUERIES_MS = 5
 
@@ -45,7 +54,7 @@ interface ReadsOptions
     PartOptions,
     'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'
   > {
-  readonly core: Pick<CoreHandle, 'read' | 'readUpTo' | 'countUnwritten'> & {
+  readonly core: Pick<CoreHandle, 'read' | 'readUpTo' | 'countUnwritten' | 'unexecutedWriters'> & {
     readonly executed: Pick<ExecutedView, 'vector'>
     readonly peers: Pick<CoreHandle['peers'], 'floorMs'>
   }
@@ -61,7 +70,8 @@ export interface CarriedReads extends UnexecutedGroup {
  * the core reports that the state is recent enough. There are two kinds:
  *
  * - Key reads: groups of commands that each read one key. The reads of one turn share one probe, and reads of the same
- *   key are coalesced.
+ *   key are coalesced. In an ordered group, a command may read several keys: it gets a result only if none of them was
+ *   written since the probe.
  * - Queries of the state machine, which read any number of keys (`Queries`) after a quorum read of all keys: the state
  *   contains every write acknowledged before the query arrived. So each key is read linearizably, but two replicas may
  *   show two non-interfering writes in opposite orders.
@@ -76,6 +86,11 @@ export class Reads implements TurnPart {
   /** The lanes of the keys of one group, and their namespaces. */
   #lanes = new Uint32Array(64)
   readonly #namespaces: (KeyHash | null)[] = []
+  /** The number of those keys, and see `ReadGroup.ends`. */
+  #count = 0
+  #ends: number[] | null = null
+  /** The executed prefixes at the start of the previous and of the current period of {@link HOT_MS}. */
+  #periods = { previous: [] as Vector, current: [] as Vector, sinceMs: Number.NEGATIVE_INFINITY }
   #turn = 0
   /** The reads without a probe so far: the key reads of this turn, and its queries. */
   #unprobed: StateRead[] = []
@@ -121,7 +136,7 @@ export class Reads implements TurnPart {
 
   /**
    * Accepts a group, stamps it, and copies its bytes; `respond` is then called exactly once, later. Returns false
-   * unless each command of the group only reads one key. Throws an `EpaxosError` if the group is refused.
+   * if the group must go through the log. Throws an `EpaxosError` if the group is refused.
    *
    * @param upTo the state must contain every instance up to this vector, and no peer is asked; null for a quorum read
    * @param isOrdered the reads take effect in their order: see `ReadMode`
@@ -134,19 +149,35 @@ export class Reads implements TurnPart {
     isOrdered = false,
     requester = ANY_REQUESTER,
   ): boolean {
-    if (!this.#readsSingleKeys(bytes, this.#options.time)) return false
+    const { time, core } = this.#options
+    // Across regions the log is as fast as a probe, so a multi-key read could only lose a round trip.
+    if (!this.#readsKeys(bytes, time, isOrdered && core.peers.floorMs === 0)) return false
+    if (this.#ends !== null && !this.#isWorthProbing(bytes)) return false
     this.#add(bytes, nowMs, upTo, respond, isOrdered, requester)
     return true
   }
 
   /** Like {@link submit}, for a group of the previous epoch. It keeps its stamp: the time may not be known yet. */
   takeOver({ group, deadlineMs, isOrdered, requester }: CarriedReads, respond: Respond): void {
-    if (!this.#readsSingleKeys(group, null))
+    if (!this.#readsKeys(group, null, isOrdered))
       throw new EpaxosError(ErrorCode.notReady, 'the keys of the read have changed with the cluster version')
     this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, probedLate(respond), isOrdered, requester)
   }
 
-  /** Adds the group that {@link #readsSingleKeys} has opened. */
+  /** Whether the opened group, which has a multi-key read, fits into the queue and is likely to get its results. */
+  #isWorthProbing({ length }: Uint8Array): boolean {
+    if (!this.#keys.hasRoom(MULTI_KEY_SHARE, this.#count, length)) return false
+    const { core, clock } = this.#options
+    const nowMs = clock.now()
+    const ageMs = nowMs - this.#periods.sinceMs
+    if (ageMs >= HOT_MS) {
+      const current = core.executed.vector
+      this.#periods = { previous: ageMs < 2 * HOT_MS ? this.#periods.current : current, current, sinceMs: nowMs }
+    }
+    return core.unexecutedWriters(this.#lanes.subarray(0, 2 * this.#count), this.#periods.previous).length === 0
+  }
+
+  /** Adds the group that {@link #readsKeys} has opened. */
   #add(
     bytes: Uint8Array,
     nowMs: number,
@@ -155,7 +186,7 @@ export class Reads implements TurnPart {
     isOrdered: boolean,
     requester: Requester,
   ): void {
-    const { count } = this.#reader
+    const count = this.#count
     let group: ReadGroup
     try {
       group = this.#keys.add(bytes, nowMs, respond, requester, count)
@@ -166,6 +197,7 @@ export class Reads implements TurnPart {
     const { peers, executed } = this.#options.core
     // On a LAN, no other group of the client is in flight, so a single read is always in order.
     if (isOrdered && (count > 1 || peers.floorMs > 0)) group.orderedSince = executed.vector
+    group.ends = this.#ends
     for (let i = 0; i < count; i++) {
       const lo = this.#lanes[2 * i] as number
       const hi = this.#lanes[2 * i + 1] as number
@@ -178,23 +210,46 @@ export class Reads implements TurnPart {
     if (count === 0) this.#ready.push(group)
   }
 
-  /** Opens the group, and fills `#lanes` and `#namespaces`. Stamps it unless `time` is null. */
-  #readsSingleKeys(bytes: Uint8Array, time: PartOptions['time'] | null): boolean {
+  /** Opens the group, and collects its keys, unless a command needs the log. Stamps it unless `time` is null. */
+  #readsKeys(bytes: Uint8Array, time: PartOptions['time'] | null, allowsMultiKey: boolean): boolean {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes)) return false
     if (2 * reader.count > this.#lanes.length) this.#lanes = new Uint32Array(4 * reader.count)
     const keys = this.#footprint
     const { machine } = this.#options
+    this.#count = 0
+    let ends: number[] | null = null
     while (reader.next()) {
       keys.clear()
       addFootprint(machine, bytes, reader.commandStart, reader.commandEnd, keys)
-      if (!keys.isOneRead()) return false
-      this.#lanes[2 * reader.index] = hashed.lo
-      this.#lanes[2 * reader.index + 1] = hashed.hi
-      this.#namespaces[reader.index] = keys.namespace
+      if (keys.isOneRead()) {
+        this.#lanes[2 * this.#count] = hashed.lo
+        this.#lanes[2 * this.#count + 1] = hashed.hi
+        this.#namespaces[this.#count++] = keys.namespace
+      } else if (allowsMultiKey && this.#collectKeys(keys))
+        ends ??= Array.from({ length: reader.index }, (_, index) => index + 1)
+      else return false
+      ends?.push(this.#count)
       // This comes last, because the state machine may overwrite `hashed`.
       if (time !== null) addTime(machine, bytes, reader.commandStart, reader.commandEnd, time)
     }
+    this.#ends = ends
+    return true
+  }
+
+  /** Collects the footprint of a multi-key read, unless it needs the log. Its namespaces are probed like keys. */
+  #collectKeys(keys: FootprintBuilder): boolean {
+    const end = this.#count + keys.keys
+    if (keys.writes > 0 || keys.keys < 2 || keys.keys > MAX_COMMAND_KEYS) return false
+    if (end > MULTI_KEY_SHARE * MAX_OPEN_READS) return false
+    const words = 2 * (end + this.#reader.count)
+    if (words > this.#lanes.length) {
+      const lanes = new Uint32Array(2 * words)
+      lanes.set(this.#lanes)
+      this.#lanes = lanes
+    }
+    this.#lanes.set(keys.take().subarray(1), 2 * this.#count)
+    while (this.#count < end) this.#namespaces[this.#count++] = null
     return true
   }
 
@@ -283,9 +338,9 @@ export class Reads implements TurnPart {
     while (this.pending && !budget.spent) {
       const group = this.#ready[this.#next++] as ReadGroup
       if (!group.open || group.room?.isWaiting === true) continue
-      const { bytes, reads, respond } = group
-      const count = this.#countInOrder(group)
-      const results = this.#applied.apply(group, reads, count)
+      const { bytes, reads, ends, respond } = group
+      const count = ends === null ? this.#countInOrder(group) : this.#countAtomic(group, ends)
+      const results = this.#applied.apply(group, ends === null ? reads : null, count)
       budget.spend((reads.length - 1) * COMMAND_WORK + bytes.length + this.#applied.work)
       if (results === null) {
         this.#awaitRoom(group, this.#ready)
@@ -294,7 +349,7 @@ export class Reads implements TurnPart {
       if (group.left === 0) this.counts.complete++
       else this.counts.partial++
       this.#close(group)
-      respond({ outcome: 'done', results, precedesLaterReads: count > reads.length })
+      respond({ outcome: 'done', results, precedesLaterReads: ends === null && count > reads.length })
     }
     if (!this.pending) this.#applied.drained()
     // Under constant load the list never drains, so served groups are also removed once they make up half of it.
@@ -322,6 +377,16 @@ export class Reads implements TurnPart {
    */
   #countInOrder({ reads, orderedSince }: ReadGroup): number {
     return orderedSince === null ? reads.length : this.#options.core.countUnwritten(reads, orderedSince) + 1
+  }
+
+  /**
+   * Like {@link #countInOrder}, but counts the commands of a group with multi-key reads. Such a read is atomic only if
+   * it takes effect at the time of the probe, so none of its keys may have been written since.
+   */
+  #countAtomic({ reads, orderedSince, left }: ReadGroup, ends: readonly number[]): number {
+    const finished = left === 0 ? reads.length : reads.findIndex(({ done }) => !done)
+    const unwritten = Math.min(this.#options.core.countUnwritten(reads, orderedSince as Vector), finished)
+    return ends.findLastIndex((end) => end <= unwritten) + 1
   }
 
   /** Executes queries for a time slice at the end of a turn. Their responses are sent with the next turn. */

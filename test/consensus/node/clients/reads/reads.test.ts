@@ -39,6 +39,7 @@ function openReads(machine: StateMachine = new KeyValueMachine()) {
         },
         readUpTo() {},
         countUnwritten: () => 0,
+        unexecutedWriters: () => new Float64Array(0),
         executed: { vector: [] },
         peers: { floorMs: 0 },
       },
