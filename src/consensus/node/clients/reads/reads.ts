@@ -34,7 +34,7 @@ export const PARTIAL_AFTER_MS = 100
 /** The size of the cache of keys through which reads of the same key in one turn are coalesced. */
 const RECENT_KEYS = 1 << 10
 
-/** Multi-key reads go through the log while more than this share of the queue is in use, which leaves room for others. */
+/** Multi-key reads go through the log while this share of the queue is in use. Single keys keep the rest. */
 const MULTI_KEY_SHARE = 1 / 4
 
 /** A command with more keys and namespaces goes through the log. */
