@@ -13,7 +13,7 @@ import { readCall, type SentCall, timeOf, writeFailure, writeSuccess } from './c
 import { inContext } from './context.ts'
 import { imitatesOutOfMemory } from './imitation.ts'
 import { type CallEffects, keysOf, runCommand } from './run.ts'
-import { assertJson, quoted } from './text.ts'
+import { assertParsed, quoted } from './text.ts'
 import type { JsonCommands, JsonRead, JsonWrite } from './types.ts'
 
 /** The cost of a call that does nothing, in ns. */
@@ -62,7 +62,7 @@ export class JsonCalls {
     const command = this.#available(name)
     if (args.length > MAX_ARGUMENTS) throw bad(`${name}: too many arguments (limit ${MAX_ARGUMENTS}); pass an array`)
     // A function that recurses over deeply nested arguments would overflow the stack and stop every replica.
-    assertJson(args, `${name}: arguments`)
+    assertParsed(args, `${name}: arguments`)
     try {
       const keys = inContext(null, this.#clusterVersion, () => keysOf(command, args))
       return keys.map((key) => ({ key, isWritten: 'run' in command && !isReserved(key) }))

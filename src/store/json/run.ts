@@ -3,7 +3,7 @@ import { NOTHING } from '../../consensus/execution/result-buffer.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
-import { isPromise, jsonText, parseValue, quoted } from './text.ts'
+import { isPromise, jsonText, type Parsed, parseValue, quoted } from './text.ts'
 import type { JsonRead, JsonWrite } from './types.ts'
 
 const MAX_KEYS = 1024
@@ -12,6 +12,9 @@ const encoder = new TextEncoder()
 
 /** A function's change to a key: the new value as JSON text, or null for a deletion. */
 export type Change = readonly [key: Uint8Array, value: Uint8Array | null]
+
+/** Serializations of one value; undefined stands for an absent key. */
+type Texts = readonly (string | undefined)[]
 
 export interface CallEffects {
   /** The returned value as JSON text; empty for undefined. */
@@ -54,38 +57,35 @@ export function runCommand(
   args: readonly unknown[],
 ): CallEffects {
   const parsed = values.map((bytes, i) => bytes && parseValue(keys[i] as Uint8Array, bytes))
-  const [texts, copies] = [parsed.map((one) => one?.text), parsed.map((one) => one?.value)]
+  const copies = parsed.map((one) => one?.value)
+  // The function may change its copies, so they are serialized before it runs.
+  const before = 'run' in command ? parsed.map(textsOf) : []
   const returned: unknown = 'run' in command ? command.run(copies, ...args) : command.read(copies, ...args)
   if (isPromise(returned)) throw bad('the function returned a Promise, but must be synchronous')
   if (!('run' in command)) return { result: bytesOf(returned, 'result'), changes: [] }
   assertNames('the object that run returns', returned, ['values', 'result'])
   const { values: after, result } = returned as { values?: unknown; result?: unknown }
-  return { result: bytesOf(result, 'result'), changes: after === undefined ? [] : changesOf(keys, texts, after) }
+  return { result: bytesOf(result, 'result'), changes: after === undefined ? [] : changesOf(keys, before, after) }
 }
 
-function changesOf(
-  keys: readonly Uint8Array[],
-  before: readonly (string | undefined)[],
-  after: unknown,
-): readonly Change[] {
+function changesOf(keys: readonly Uint8Array[], before: readonly Texts[], after: unknown): readonly Change[] {
   if (!Array.isArray(after) || after.length !== keys.length) {
     throw bad(`invalid values: must be an array with one element per key (${keys.length}); undefined deletes a key`)
   }
   return keys.flatMap((key, i) => {
     const text = after[i] === undefined ? undefined : jsonText(after[i], `values[${i}]`)
-    if (isUnchanged(before[i], text)) return []
+    if ((before[i] as Texts).includes(text)) return []
     if (isReserved(key)) throw bad(`the key ${quoted(key)} is reserved: a command may read it, but not change it`)
     return [[key, text === undefined ? null : encoded(text, `values[${i}]`)] as const]
   })
 }
 
 /**
- * Whether a function has returned the value that it received. The stored text may differ from the serialized one in its
- * white space, or have more digits than a number holds. It is parsed again, because the function may change its copy.
+ * The texts that mean that a function has returned the value that it received. The stored text may differ from the
+ * serialized one in its white space, or have more digits than a number holds.
  */
-function isUnchanged(before: string | undefined, after: string | undefined): boolean {
-  if (before === after) return true
-  return before !== undefined && after !== undefined && JSON.stringify(JSON.parse(before)) === after
+function textsOf(stored: Parsed | undefined): Texts {
+  return stored === undefined ? [undefined] : [stored.text, JSON.stringify(stored.value)]
 }
 
 function bytesOf(result: unknown, what: string): Uint8Array {

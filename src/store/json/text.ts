@@ -24,7 +24,7 @@ export function parseValue(key: Uint8Array, bytes: Uint8Array): Parsed {
   try {
     const text = decoder.decode(bytes)
     const value: unknown = JSON.parse(text)
-    assertJson(value, 'value')
+    assertParsed(value, 'value')
     return { text, value }
   } catch (error) {
     if (isOutOfMemory(error)) throw error
@@ -38,13 +38,31 @@ export function jsonText(value: unknown, what: string): string {
   return JSON.stringify(value)
 }
 
+/** Like {@link assertJson}, but faster, for a value that `JSON.parse` has just returned. */
+export function assertParsed(value: unknown, what: string): void {
+  if (!isBounded(value, MAX_DEPTH)) assertJson(value, what)
+}
+
+/** Whether a parsed value is free of the only two faults that it can have: deep nesting, and a number like `1e999`. */
+function isBounded(value: unknown, depth: number): boolean {
+  if (typeof value === 'number') return Number.isFinite(value)
+  if (typeof value !== 'object' || value === null) return true
+  if (depth === 0) return false
+  if (Array.isArray(value)) {
+    for (let i = 0; i < value.length; i++) if (!isBounded(value[i], depth - 1)) return false
+  } else {
+    for (const name in value) if (!isBounded((value as Record<string, unknown>)[name], depth - 1)) return false
+  }
+  return true
+}
+
 /**
  * Throws an `EpaxosError` with code `bad_command` for a value that would not survive a JSON round trip: NaN, dates,
  * maps, promises, class instances, undefined in an array. An undefined property is allowed, and omitted.
  *
  * @param what names the value in the error
  */
-export function assertJson(value: unknown, what: string): void {
+function assertJson(value: unknown, what: string): void {
   const why = whyNotJson(value, MAX_DEPTH)
   if (why !== null) throw notJson(`${what}${why}`)
 }
@@ -58,9 +76,12 @@ function whyNotJson(value: unknown, depth: number): string | null {
   if (Array.isArray(value)) return whyNotList(value, depth)
   if (isPromise(value)) return ' is a Promise'
   if (!isPlain(value)) return ` is a ${nameOf(value)}`
-  for (const [name, item] of Object.entries(value)) {
-    const why = item === undefined ? null : whyNotJson(item, depth - 1)
-    if (why !== null) return `.${name}${why}`
+  // `Object.keys` makes V8 cache the names of this shape, without which `values` and `entries` are much slower.
+  const names = Object.keys(value)
+  const items = Object.values(value)
+  for (let i = 0; i < items.length; i++) {
+    const why = items[i] === undefined ? null : whyNotJson(items[i], depth - 1)
+    if (why !== null) return `.${names[i]}${why}`
   }
   return null
 }
