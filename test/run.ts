@@ -10,11 +10,12 @@ import { availableParallelism, cpus, totalmem } from 'node:os'
 import { resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { makeModules } from '../scripts/typescript-modules.mjs'
+import { KNOWN_FAILURE } from './campaign/campaign.ts'
 import { killAll, runFile } from './runner/file-process.ts'
 import { jobsFor } from './runner/jobs.ts'
 import { readOptions } from './runner/options.ts'
 import { type FileOutcome, outcomeOf } from './runner/outcome.ts'
-import { countsOf, hasFailed, printFile, printSummary } from './runner/report.ts'
+import { countsOf, hasFailed, knownFailuresOf, printFile, printSummary } from './runner/report.ts'
 import { byDuration, findTests, rememberDurations, TIERS, type Tier, tierOf } from './runner/selection.ts'
 import { installPackages, PACKAGE_DIRECTORIES } from './support/npm.ts'
 import { freshSeed } from './support/random.ts'
@@ -114,6 +115,6 @@ function finish(): void {
   if (!anyRan) console.log('no test ran')
   const ok = anyRan && outcomes.length === files.length && !outcomes.some(hasFailed)
   if (ok && options.words.length === 0) rememberDurations(outcomes)
-  process.exitCode = ok ? 0 : 1
+  process.exitCode = ok ? (knownFailuresOf(outcomes).length > 0 ? KNOWN_FAILURE : 0) : 1
   console.log(countsOf(outcomes))
 }

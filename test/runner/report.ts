@@ -9,6 +9,10 @@ export function hasFailed({ failed, problems }: FileOutcome): boolean {
   return failed > 0 || problems.length > 0
 }
 
+export function knownFailuresOf(outcomes: readonly FileOutcome[]): string[] {
+  return outcomes.flatMap((outcome) => eventsOf(outcome, 'known')).map(({ text }) => text)
+}
+
 /** Prints one line, and below it the output and the skipped tests if the file has failed or `isDetailed` is set. */
 export function printFile(outcome: FileOutcome, isDetailed: boolean): void {
   const { file, problems, output, durationMs } = outcome
@@ -35,6 +39,8 @@ export function printSummary(outcomes: readonly FileOutcome[], durationMs: numbe
     'missing requirements',
     [...missing].map((name) => `${name}: ${whyAllowed(name) ?? 'see test/README.md'}`),
   )
+
+  printList('known failures (docs/trust.md)', knownFailuresOf(outcomes))
 
   const slowest = [...outcomes].sort((a, b) => b.durationMs - a.durationMs).slice(0, SLOWEST_FILES)
   printList(

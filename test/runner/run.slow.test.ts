@@ -6,6 +6,7 @@ import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { KNOWN_FAILURE } from '../campaign/campaign.ts'
 import { isRunning } from '../support/running.ts'
 import { until } from '../support/until.ts'
 
@@ -53,6 +54,16 @@ test('passes when all tests pass, and prints the sum of their volumes', async ()
   assert.is(lastLine, '2 passed, 0 failed')
   assert.match(output, /things: 40\n/)
   assert.match(output, /slowest files:\n +[\d.]+ s {2}\S+(one|two)\.test\.ts\n/)
+})
+
+test('reports a run that is too long only for a slow machine apart, and it hides no failure', async () => {
+  const slow = `import { assertRunsWithin } from '../../test/support/time-limits.ts'
+assertRunsWithin(() => {}, 1000, 0, 'the run')\n${PASSING}`
+  const env = { EPAXOS_TIME_LIMITS: '1' }
+  const { code, output } = await run({ slow }, [], env)
+  assert.is(code, KNOWN_FAILURE)
+  assert.match(output, /known failures.*\n +the run: \d+ ms on this machine, limit 0 ms\n/)
+  assert.is((await run({ slow, bad: `${HEAD}test('fails', () => assert.is(1, 2))\ntest.run()` }, [], env)).code, 1)
 })
 
 test('prints one line for a file that passes, and details for a failure, in CI and for chosen files', async () => {

@@ -4,6 +4,7 @@
  * A limit in ms is a bound that timeouts give. A limit on speed is a ratio, such as a number of {@link references}.
  */
 import * as assert from 'uvu/assert'
+import { report } from './events.ts'
 import { HANG_MS } from './until.ts'
 
 /**
@@ -27,15 +28,16 @@ export function timeoutFor(limitMs: number): number {
   return enforcesTimeLimits() ? limitMs : HANG_MS
 }
 
+function cpuMsOf(run: () => void): number {
+  const before = process.cpuUsage()
+  run()
+  const { user, system } = process.cpuUsage(before)
+  return (user + system) / 1000
+}
+
 /** The shortest CPU time of ten runs, in ms: what else runs on the machine slows some of them, not all. */
 export function quickestMs(run: () => void): number {
-  const times = Array.from({ length: 10 }, () => {
-    const before = process.cpuUsage()
-    run()
-    const { user, system } = process.cpuUsage(before)
-    return (user + system) / 1000
-  })
-  return Math.min(...times)
+  return Math.min(...Array.from({ length: 10 }, () => cpuMsOf(run)))
 }
 
 /** Allocates, hashes and sorts, as the store does. It uses nothing of `src`, which therefore cannot slow it. */
@@ -52,4 +54,21 @@ export function references(count: number): number {
   if (!enforcesTimeLimits()) return Number.POSITIVE_INFINITY
   referenceMs ??= quickestMs(referenceWork)
   return count * referenceMs
+}
+
+/**
+ * Asserts that one long run takes less CPU time than `count` references, and prints its time. The speed of a machine
+ * may drift, so the reference is the slower of two, measured directly before and after the run.
+ *
+ * @param fixedMs a run that passes, but takes this long, shows a slow machine: it is reported as a known failure
+ */
+export function assertRunsWithin(run: () => void, count: number, fixedMs: number, what: string): void {
+  if (!enforcesTimeLimits()) return run()
+  const beforeMs = quickestMs(referenceWork)
+  const ms = cpuMsOf(run)
+  const unitMs = Math.max(beforeMs, quickestMs(referenceWork))
+  console.log(`${what}: ${ms.toFixed(0)} ms, ${(ms / unitMs).toFixed(0)} references`)
+  assertWithin(ms, count * unitMs, what)
+  if (ms >= fixedMs)
+    report({ kind: 'known', text: `${what}: ${ms.toFixed(0)} ms on this machine, limit ${fixedMs} ms` })
 }

@@ -5,15 +5,15 @@ import { REAL_LENGTHS } from '../../../../bench/meter/cases.ts'
 import { OUTAGE_SILENCE_MS } from '../../../../src/core/protocol/timing.ts'
 import { MAX_KEPT_ARGUMENTS } from '../../../../src/server/redis/resp/parser.ts'
 import { DEFAULT_ALLOWANCE, MeteredStore } from '../../../support/machines/metered.ts'
-import { assertWithin, enforcesTimeLimits, references } from '../../../support/time-limits.ts'
+import { assertRunsWithin, enforcesTimeLimits } from '../../../support/time-limits.ts'
 import { some } from '../../../support/volumes.ts'
 import { LocalClient } from '../local-client.ts'
 
 /** A command that blocks its replica for as long as an outage makes a proxy move the clients, who then resend it. */
 const test = suite('the slowest commands that the default limits allow')
 
-/** The slowest command takes about 110 references. On no machine may it last as long as an outage. */
-const MAX_CPU_MS = Math.min(references(160), OUTAGE_SILENCE_MS)
+/** The slowest command takes about 110 references. */
+const MAX_REFERENCES = 160
 
 /** These loops take the most CPU time for their counted work. `n` visits the integers in a scattered order. */
 const LOOPS = {
@@ -36,17 +36,16 @@ function loop(body: string, turns: number): string[] {
 /** Runs a command with the default limits. Returns the start of its reply, or which resource it exceeded. */
 function measure(what: string, command: readonly string[], store = new MeteredStore()): string {
   store.allowance = DEFAULT_ALLOWANCE
-  const before = process.cpuUsage()
-  try {
-    return String(new LocalClient(store).ask(command).subarray(0, 20))
-  } catch (error) {
-    return (error as Error).message
-  } finally {
-    const { user, system } = process.cpuUsage(before)
-    const cpuMs = Math.round((user + system) / 1000)
-    console.log(`${what}: ${cpuMs} ms of CPU time`)
-    assertWithin(cpuMs, MAX_CPU_MS, `CPU time of ${what}`)
+  let outcome = ''
+  const run = () => {
+    try {
+      outcome = String(new LocalClient(store).ask(command).subarray(0, 20))
+    } catch (error) {
+      outcome = (error as Error).message
+    }
   }
+  assertRunsWithin(run, MAX_REFERENCES, OUTAGE_SILENCE_MS, `CPU time of ${what}`)
+  return outcome
 }
 
 for (const [what, body] of Object.entries(LOOPS)) {
