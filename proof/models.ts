@@ -34,6 +34,7 @@ const THEOREMS: Record<ModelName, string[]> = {
     'RealTime',
     'FreshReads',
     'ReadsSeeDecided',
+    'AtomicReads',
     'OneClosing',
     'NoReadOfOldEpoch',
     'FloorIsDurable',

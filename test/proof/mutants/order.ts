@@ -63,6 +63,7 @@ const AFTER_INSTALL = `heartbeat 0; restart 0; replayValue 0; endReplay 0;
   ${stranded('z').replace('learn 1 z; ', '')}; ${runs(0, 'y')}`
 const WRITTEN = `${decides('x', '-')}; ${gets(1, 'x', '-')}; ${runs(1, 'x')}`
 const PROBES = 'onProbe 0 0 -; onProbe 0 1 x; serve 0'
+const CONFIRMS = `${PROBES}; confirm 0`
 
 const REPLAY_RULE = '  require exhausted(p)    # the rule of §10\n'
 
@@ -268,6 +269,24 @@ export const ORDER_MUTANTS: ModelMutant[] = [
       `${WRITTEN}; ${gets(0, 'x', '-')}; ${runs(0, 'x')}; beginRead 0; restart 0; endReplay 0; onProbe 0 0 -;
       onProbe 0 1 -; serve 0`,
     ),
+  },
+  {
+    name: 'a read of several keys is not checked',
+    patch: ['  require inIndex(reader(r), X) & writes(X, r) -> had(r, X)\n', ''],
+    fails: 'atomic after confirm',
+    story: violating('AtomicReads', `beginRead 0; ${WRITTEN}; ${gets(0, 'x', '-')}; ${runs(0, 'x')}; ${CONFIRMS}`),
+  },
+  {
+    name: 'a read of several keys overlooks an install',
+    patch: [' | done(p, x) & !commit(x, noop)', ''],
+    fails: 'atomic after confirm',
+    story: violating('AtomicReads', `beginRead 0; ${WRITTEN}; offer 1; install 0 x; ${CONFIRMS}`),
+  },
+  {
+    name: 'a read of several keys does not wait',
+    patch: ['  require waited(r)\n', ''],
+    fails: 'atomic after confirm',
+    story: violating('AtomicReads', `${WRITTEN}; beginRead 0; confirm 0`),
   },
   {
     name: 'a read is served within the closing component',
