@@ -208,7 +208,10 @@ export function withApplications(options: Options): Options {
   if (strings === undefined || strings.absence !== undefined || random.chance(0.4)) return options
   // The applications take the place of most other clients, so that the run costs about as much.
   const few = { ...strings, clients: 1, thinkMs: 200 }
-  return mostlyAvailable({ ...options, strings: few, applications: drawApplications(random) }, random)
+  const drawn = drawApplications(random)
+  const atomic = stream(options.seed, 'atomic reads').chance(0.3) ? (['atomic'] as const) : []
+  const applications = { ...drawn, scenarios: [...drawn.scenarios, ...atomic] }
+  return mostlyAvailable({ ...options, strings: few, applications }, random)
 }
 
 /**

@@ -36,7 +36,7 @@ test('keep their order, their transactions and their jobs, from a fresh seed on'
 
 test('produce the same trace from the same seed', async () => {
   const all = [...drawn(1)]
-  const withEveryScenario = all.find(({ applications }) => applications?.scenarios.length === 7)
+  const withEveryScenario = all.find(({ applications }) => applications?.scenarios.length === 8)
   const cases = [withEveryScenario, all.find(({ machine }) => machine === 'json')] as Options[]
   for (const options of some('repeated simulations of applications', cases, 1)) {
     const [first, second] = [await runWith(options, [wasmEngine]), await runWith(options, [wasmEngine])]

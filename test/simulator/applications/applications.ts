@@ -2,6 +2,7 @@ import { CommandError } from '../../../src/core/base/errors.ts'
 import { Violation } from '../checks/violation.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'
+import { AtomicReads } from './atomic-reads.ts'
 import { CallOrder } from './call-order.ts'
 import { EmbeddedClient } from './embedded-client.ts'
 import { Host } from './host.ts'
@@ -18,7 +19,7 @@ import { Transactions } from './transactions.ts'
 import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
 
-export type ScenarioName = 'streams' | 'writes' | 'reads' | 'transactions' | 'queues' | 'leases' | 'local'
+export type ScenarioName = 'streams' | 'writes' | 'reads' | 'atomic' | 'transactions' | 'queues' | 'leases' | 'local'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
@@ -64,6 +65,7 @@ export class Applications {
       streams,
       writes: new WriteOrder(),
       reads: new ReadOrder(),
+      atomic: new AtomicReads(),
       transactions: new Transactions(),
       queues: this.#queues,
       leases: new Leases(),

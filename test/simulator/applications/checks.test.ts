@@ -5,6 +5,7 @@ import { throws } from '../../support/throws.ts'
 import { Violation } from '../checks/violation.ts'
 import type { World } from '../cluster/world.ts'
 import { Counters } from '../counters.ts'
+import { type CounterOperation, checkCounters } from './atomic-reads.ts'
 import { Counter } from './counter.ts'
 import { Queues } from './queues.ts'
 import type { RedisClient } from './redis-client.ts'
@@ -22,6 +23,14 @@ test('a counter that falls, or that has lost an acknowledged increment, is a vio
   throws(() => counter.check(4), [Violation, /^Exactly once/])
   counter.check(2)
   counter.check(3)
+})
+
+test('two reads that see two independent writes in opposite orders are a violation, although each alone is not', () => {
+  const during = { process: 0, calledAt: 0, returnedAt: 1 }
+  const writes = [0, 1].map((input) => ({ ...during, input, output: '1' }))
+  const reads = ['1,0,0,0', '0,1,0,0'].map((output): CounterOperation => ({ ...during, input: 'read', output }))
+  for (const read of reads) checkCounters([...writes, read])
+  throws(() => checkCounters([...writes, ...reads]), [Violation, /^Strict serializability/])
 })
 
 test('a job that is gone although every pop got its reply is a violation', async () => {
