@@ -5,7 +5,12 @@
 import { parseArgs } from 'node:util'
 import { conformMixed } from '../../proof/conformance/consensus/runs.ts'
 import { Nonconformance } from '../../proof/conformance/nonconformance.ts'
-import { conformRawNode, conformRelay, conformSimulation } from '../../proof/conformance/order/runs.ts'
+import {
+  conformAtomicReads,
+  conformRawNode,
+  conformRelay,
+  conformSimulation,
+} from '../../proof/conformance/order/runs.ts'
 
 /** Each kind of run records the run of a seed, and throws `Nonconformance` if its model refuses that. */
 const RUNS = {
@@ -13,6 +18,7 @@ const RUNS = {
   relay: conformRelay,
   'raw-node': conformRawNode,
   simulator: conformSimulation,
+  atomic: conformAtomicReads,
 } satisfies Record<string, (seed: number) => unknown>
 
 export type Runs = keyof typeof RUNS

@@ -6,11 +6,13 @@ import { type EngineMaker, referenceEngine } from '../../support/clusters/engine
 import { freshSeed } from '../../support/random.ts'
 import { rounds, volume } from '../../support/volumes.ts'
 import { counterOf } from './order/conform.ts'
-import { conformRawNode, conformRelay, conformSimulation } from './order/runs.ts'
+import { conformAtomicReads, conformRawNode, conformRelay, conformSimulation } from './order/runs.ts'
 
 const test = suite('conformance to order.model')
 
-const EVERY_CASE = [...loadModel('order').actions.keys(), 'cycle', 'restart from a checkpoint', 'all facts evaluated']
+/** Only the Redis port reads several keys without the log, so `confirm` has a test of its own. */
+const ACTIONS = [...loadModel('order').actions.keys()].filter((action) => action !== 'confirm')
+const EVERY_CASE = [...ACTIONS, 'cycle', 'restart from a checkpoint', 'all facts evaluated']
 
 /** Runs the first seeds, and fails unless they take every action of the model and reach the other cases. */
 async function conformAll(run: (seed: number) => Promise<Counters>, count: number, others: string[] = []) {
@@ -26,6 +28,10 @@ test('the cluster of the tests takes every action', () => conformAll(conformRela
 test('so does RawNode, which also closes epochs', () => conformAll(conformRawNode, 8, ['closing']))
 
 test('so do simulated replicas', () => conformAll(conformSimulation, 20, ['closing']))
+
+test('Redis clients read several keys without the log', async () => {
+  for (const seed of [1, 2]) assert.ok((await conformAtomicReads(seed)).get(counterOf('confirm')) > 0)
+})
 
 // `npm run simulate` and `core/raw-node/seeds` have the fresh seeds of the other two kinds.
 test('the cluster of the tests conforms with fresh seeds', async () => {

@@ -17,6 +17,11 @@ export interface Driver {
   hasClosed(core: Core, id: InstanceId): boolean
   /** Calls `served` when the driver serves a read that the core has released. By default that is at once. */
   onServed?(read: Read, served: () => void): void
+  /**
+   * Calls `confirmed` with the reads of each command of several keys that takes its result from the state. Returns a
+   * function that ends this.
+   */
+  onConfirmed?(confirmed: (reads: readonly Read[]) => void): () => void
   /** Whether each checkpoint restarts the numbers of the journal values for the lives that restore it. */
   readonly renumbers?: boolean
 }
@@ -35,14 +40,23 @@ export class Recording {
   readonly driver: Driver
   readonly #recorders = new WeakMap<Core, CoreRecorder | null>()
   readonly #undo: (() => void)[] = []
+  /** The first event of each recorded quorum read, and its trace. */
+  readonly begun = new WeakMap<Read, { readonly trace: Trace; readonly event: EventOf<'read'> }>()
 
   constructor(driver: Driver) {
     this.driver = driver
     for (const name of OBSERVED) this.#wrap(name)
+    if (driver.onConfirmed !== undefined) this.#undo.push(driver.onConfirmed((reads) => this.#confirm(reads)))
   }
 
   stop(): void {
     for (const undo of this.#undo.splice(0)) undo()
+  }
+
+  #confirm(reads: readonly Read[]): void {
+    const begun = reads.flatMap((read) => this.begun.get(read) ?? [])
+    const [first] = begun
+    first?.trace.add(first.event.life, { kind: 'confirm', reads: begun.map(({ event }) => event.read) })
   }
 
   #wrap(name: (typeof OBSERVED)[number]): void {
@@ -69,7 +83,7 @@ export class Recording {
     if (disk === undefined) return null
     const trace = this.traces.get(core.epoch) ?? new Trace(core.epoch, core.quorums)
     this.traces.set(core.epoch, trace)
-    return new CoreRecorder(core, disk, trace, this.driver)
+    return new CoreRecorder(core, disk, trace, this)
   }
 }
 
@@ -78,6 +92,7 @@ class CoreRecorder {
   readonly #core: Core
   readonly #trace: Trace
   readonly #driver: Driver
+  readonly #begun: Recording['begun']
   readonly #life: Life
   readonly #lastRecords = new WeakMap<Instance, EventOf<'record'>>()
   /** The recorded quorum reads that the core has not released. */
@@ -86,10 +101,11 @@ class CoreRecorder {
   #heartbeat = ''
   #hasClosed = false
 
-  constructor(core: Core, disk: string, trace: Trace, driver: Driver) {
+  constructor(core: Core, disk: string, trace: Trace, { driver, begun }: Recording) {
     this.#core = core
     this.#trace = trace
     this.#driver = driver
+    this.#begun = begun
     this.#life = { row: core.id, disk, restored: contentsOf(core) }
     trace.add(this.#life, { kind: 'begin' })
     keepLastOrder(core.engine)
@@ -182,7 +198,9 @@ class CoreRecorder {
   read(proceed: () => void, reads: readonly Read[]): void {
     for (const read of reads) {
       if (!this.#trace.admitsRead()) break
-      this.#reads.set(read, this.#trace.add(this.#life, { kind: 'read', read: { ...read } }).read)
+      const event = this.#trace.add(this.#life, { kind: 'read', read: { ...read } })
+      this.#reads.set(read, event.read)
+      this.#begun.set(read, { trace: this.#trace, event })
     }
     proceed()
   }

@@ -247,6 +247,16 @@ export class Replay {
     )
   }
 
+  /** Each key of the command is a read of the model. Those that began together take effect at one moment. */
+  confirm(_: number, { reads }: EventOf<'confirm'>): void {
+    const moments = new Set<string>()
+    for (const r of reads.map((read) => this.#meaning.readOf(read))) {
+      this.#take('confirm', r)
+      moments.add(`${this.#meaning.instances.filter((x) => this.#is('ranBeforeRead', r, x))}`)
+    }
+    this.#expect(moments.size === 1, 'the keys of a command are probed at one moment')
+  }
+
   /** The facts follow from the proof, so evaluating them tests the checker, and that the constants keep the axioms. */
   #checkFacts(): void {
     const { instances, allSets } = this.#meaning

@@ -5,7 +5,8 @@
 import type { Host } from '../../../core/raw-node/hosts.ts'
 import { simulate } from '../../../core/raw-node/simulation.ts'
 import { Counters } from '../../../simulator/counters.ts'
-import { drawOptions } from '../../../simulator/options.ts'
+import { drawOptions, type Options } from '../../../simulator/options.ts'
+import { ATOMIC_READS } from '../../../simulator/scenarios/applications.ts'
 import { Simulation } from '../../../simulator/simulation.ts'
 import { withAbsences, withChanges } from '../../../simulator/variants.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
@@ -44,10 +45,19 @@ export async function conformRawNode(seed: number): Promise<Counters> {
 }
 
 /** A short simulation of whole replicas. Members are absent and change, so that they install and close epochs. */
-export async function conformSimulation(seed: number): Promise<Counters> {
+export function conformSimulation(seed: number): Promise<Counters> {
   const drawn = withChanges(withAbsences(drawOptions(seed, 2000)))
   const faults = drawn.faults.filter(({ kind }) => !UNMODELLED.includes(kind))
-  const simulation = new Simulation({ ...drawn, faults, conforms: true }, engineOf(seed))
+  return conformOptions({ ...drawn, faults })
+}
+
+/** A simulation in which Redis clients read several keys while others write them. */
+export function conformAtomicReads(seed: number): Promise<Counters> {
+  return conformOptions({ ...ATOMIC_READS.options, seed })
+}
+
+async function conformOptions(options: Options): Promise<Counters> {
+  const simulation = new Simulation({ ...options, conforms: true }, engineOf(options.seed))
   const { failure, counters } = await simulation.run()
   if (failure !== null) throw failure
   return counters

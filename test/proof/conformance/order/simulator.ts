@@ -1,4 +1,8 @@
-import type { OwnedRead } from '../../../../src/consensus/node/clients/reads/read-groups.ts'
+import {
+  AppliedReads,
+  type OwnedRead,
+  type ReadGroup,
+} from '../../../../src/consensus/node/clients/reads/read-groups.ts'
 import type { Member } from '../../../../src/consensus/node/member/member.ts'
 import type { World } from '../../../simulator/cluster/world.ts'
 import type { Fault } from '../../../simulator/faults/fault-plan.ts'
@@ -14,6 +18,7 @@ export function recordWorld(world: World): Recording {
     diskOf: (core) => members.get(core)?.disk,
     hasClosed: (core) => members.get(core)?.member.executor.closed === true,
     onServed: (read, served) => beforeFinished(read as OwnedRead, served),
+    onConfirmed,
   })
   const { onMember } = world
   world.onMember = (run, serving) => {
@@ -36,4 +41,19 @@ function beforeFinished(read: OwnedRead, action: () => void): void {
     action()
     read.finished()
   }
+}
+
+/** See `Driver.onConfirmed`. It observes what is applied, so it does not rely on the check that it is to judge. */
+function onConfirmed(confirmed: (reads: readonly OwnedRead[]) => void): () => void {
+  const { apply } = AppliedReads.prototype
+  AppliedReads.prototype.apply = function (group, finished, count) {
+    const { reads, ends } = group as Partial<ReadGroup>
+    let start = 0
+    for (const end of ends?.slice(0, count) ?? []) {
+      if (end - start > 1) confirmed(reads?.slice(start, end) ?? [])
+      start = end
+    }
+    return apply.call(this, group, finished, count)
+  }
+  return () => Object.assign(AppliedReads.prototype, { apply })
 }

@@ -53,6 +53,7 @@ export type Happening =
       counted?: { readonly keys: Uint32Array; readonly reads: readonly ReadKeys[] }
     }
   | { readonly kind: 'serve'; readonly read: ReadKeys }
+  | { readonly kind: 'confirm'; readonly reads: readonly ReadKeys[] }
 
 /** `at` is its index in the trace. */
 export type Event = Happening & { readonly life: Life; readonly at: number }
