@@ -2,6 +2,12 @@ import type { Mutant } from '../mutant.ts'
 
 const READS = 'core/protocol/reads.ts'
 
+const UNCHECKED = {
+  file: 'consensus/node/clients/reads/reads.ts',
+  from: 'Math.min(this.#options.core.countUnwritten(reads, orderedSince as Vector), finished)',
+  to: 'finished',
+}
+
 /** Defects of reads without the log (protocol.md §7, reads.md). */
 export const READ_MUTANTS: readonly Mutant[] = [
   {
@@ -164,6 +170,48 @@ export const READ_MUTANTS: readonly Mutant[] = [
       },
     ],
     detector: { by: 'test', file: 'consensus/node/clients/reads/quorum-reads.slow.test.ts', isFull: true },
+  },
+  {
+    name: 'a read of several keys is not checked',
+    patches: [UNCHECKED],
+    detector: { by: 'simulator', variant: 'atomic' },
+  },
+  {
+    name: 'conformance: a read of several keys is not checked',
+    patches: [UNCHECKED],
+    detector: { by: 'conformance', runs: 'atomic' },
+  },
+  {
+    name: 'a read of several keys overlooks a half-applied batch',
+    patches: [
+      {
+        file: READS,
+        from: 'at += 3) written.add(found[at] as number)\n',
+        to: `at += 3) {
+          const row = found[at + 1]
+          if (context.executed.prefix(row) > executed[row] || context.executed.beyond(row).length > 0)
+            written.add(found[at])
+        }
+        if (written.size === 0) return reads.length\n`,
+      },
+    ],
+    detector: { by: 'conformance', runs: 'atomic' },
+  },
+  {
+    name: 'a read of several keys overlooks a truncated writer',
+    patches: [{ file: READS, from: 'truncated > (executed[row] as number))) return 0', to: 'false)) return 0' }],
+    detector: { by: 'conformance', runs: 'atomic' },
+  },
+  {
+    name: 'a read of several keys overlooks their namespaces',
+    patches: [
+      {
+        file: 'consensus/node/clients/reads/reads.ts',
+        from: '#footprint = new FootprintBuilder()',
+        to: '#footprint = Object.assign(new FootprintBuilder(), { readNamespace() {} })',
+      },
+    ],
+    detector: { by: 'simulator', variant: 'atomic' },
   },
   {
     name: 'ordered reads overlook a write of their namespace',

@@ -1,6 +1,7 @@
 /** Counts what happens to the streams of applications while they have several groups in flight at one replica. */
 
 import { GroupReader } from '../../../src/consensus/execution/group-reader.ts'
+import { ResultReader, Status } from '../../../src/consensus/execution/results.ts'
 import { streamName } from '../../../src/consensus/execution/streams.ts'
 import type { Requester, Respond } from '../../../src/consensus/node/base/requests.ts'
 import type { Entry } from '../../../src/consensus/node/clients/writes/groups/entry.ts'
@@ -51,6 +52,10 @@ export function countResponses({ counters, sweeps }: World, { requests }: Replic
         if (response.outcome === 'unknown') count('unknown')
         if (response.outcome === 'refused' && response.code === ErrorCode.busy && !isAdmitted) count('busy')
         if (response.outcome === 'done' && sweeps.has('expired', name)) count('expiry')
+      }
+      if (mode === 'ordered' && response.outcome === 'done') {
+        const results = new ResultReader(response.results)
+        if (results.next() && results.status === Status.crowded) counters.add('quorum reads to be repeated')
       }
       respond(response)
     }

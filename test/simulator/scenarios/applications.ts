@@ -13,19 +13,19 @@ export function running(applications: Partial<ApplicationOptions>, script: Scrip
   })
 }
 
-/** A lost commit makes a read wait for one key, while its other keys are written and their writers are truncated. */
+/** A lost message makes a read wait for one key, while its other keys are written and their writers are truncated. */
 export const ATOMIC_READS: Scenario = {
-  name: 'reads of several keys overlap independent writes, while commits are lost and batches are applied in parts',
+  name: 'reads of several keys overlap independent writes, while messages are lost and batches are applied in parts',
   options: running(
     { scenarios: ['atomic'], redis: 2, library: 0, thinkMs: 10, delayMs: 0.1 },
     {
       durationMs: 2000,
       workPerTurn: 1,
-      timing: { heartbeatMs: 10, idleHeartbeatMs: 20 },
-      network: { lostCommit: 0.2, split: true },
+      timing: { heartbeatMs: 10, idleHeartbeatMs: 20, lazyMs: 5, askMs: 10, retryMs: 80 },
+      network: { loss: 0.15, lostCommit: 0.2, split: true },
     },
   ),
-  reaches: ['reads of several keys'],
+  reaches: ['reads of several keys', 'quorum reads to be repeated'],
 }
 
 /** Applications on the Redis port and the client library. */
