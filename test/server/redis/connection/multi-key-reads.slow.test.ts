@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { rolloverOf } from '../../../../src/consensus/node/epochs/changes.ts'
+import type { CoreHandle } from '../../../../src/core/protocol/handle.ts'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
 import type { RedisCommand, Reply } from '../../../simulator/applications/redis-client.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
@@ -8,7 +9,7 @@ import { assertAtMost, assertNoFailure, brief, times } from './pipelines.ts'
 
 const test = suite('multi-key reads on the Redis port, in virtual time')
 
-const LAN_MS = [0, 1, 2].map((from) => [0, 1, 2].map((to) => (from === to ? 0 : 1)))
+const LAN_MS: number[][] = [0, 1, 2].map((from) => [0, 1, 2].map((to) => (from === to ? 0 : 1)))
 
 /** After this many ms, a written key counts as cold again. */
 const COLD_MS = 50
@@ -50,7 +51,7 @@ function withKeys(name: string, body: (fixture: Fixture) => Promise<void>, round
 
 /** Delays the responses to the probes of a site, which the peers make at once, until the result is called. */
 function holdProbes({ runner: { member } }: Site): () => void {
-  const { core } = member
+  const core: { receive: CoreHandle['receive'] } = member.core
   const receive = core.receive.bind(core)
   const held: Parameters<typeof receive>[] = []
   core.receive = (from, message) => {
