@@ -12,7 +12,7 @@ import { LocalClient } from '../local-client.ts'
 /** A command that blocks its replica for as long as an outage makes a proxy move the clients, who then resend it. */
 const test = suite('the slowest commands that the default limits allow')
 
-/** The slowest command takes about 110 references. */
+/** The slowest command takes 110 to 130 references. */
 const MAX_REFERENCES = 160
 
 /** These loops take the most CPU time for their counted work. `n` visits the integers in a scattered order. */
