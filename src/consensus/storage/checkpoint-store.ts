@@ -90,10 +90,6 @@ export class FileCheckpoints implements CheckpointStore {
     return this.#writer
   }
 
-  get hasReceived(): boolean {
-    return this.#files.received !== null
-  }
-
   received(): CheckpointReceiver | null {
     this.#assertOpen()
     const origin = this.#files.received

@@ -65,8 +65,6 @@ export interface CheckpointStore {
    * while it is being replaced or removed.
    */
   received(): CheckpointReceiver | null
-  /** Whether the disk holds a peer's checkpoint, or a part of one. */
-  readonly hasReceived: boolean
   /**
    * Starts receiving a peer's checkpoint, and removes any other partly received one.
    *

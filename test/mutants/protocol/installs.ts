@@ -4,6 +4,7 @@ const INSTALL = 'core/protocol/snapshot.ts'
 const bySimulator = { by: 'simulator', variant: 'absences' } as const
 const byTest = { by: 'test', file: 'core/protocol/truncation/install.slow.test.ts' } as const
 const CATCH_UP = 'consensus/node/checkpoints/catch-up.ts'
+const CHECKPOINTER = 'consensus/node/checkpoints/checkpointer.ts'
 const onDisk = { by: 'test', file: 'consensus/node/checkpoints/catch-up.slow.test.ts' } as const
 const byRelay = { by: 'simulator', variant: 'relay' } as const
 
@@ -44,7 +45,7 @@ export const INSTALLS: readonly Mutant[] = [
     name: 'an install deletes the journal although peers may need it',
     patches: [
       {
-        file: 'consensus/node/checkpoints/checkpointer.ts',
+        file: CHECKPOINTER,
         from: '    return this.#options.journal.cut(this.#number + 1)\n',
         to: '    this.#trimmedTo = this.#number\n    this.#options.journal.trim(this.#number + 1)\n',
       },
@@ -88,14 +89,12 @@ export const INSTALLS: readonly Mutant[] = [
   },
   {
     name: 'a restart does not repeat a lost cut of the journal',
-    patches: [
-      { file: 'consensus/node/checkpoints/checkpointer.ts', from: 'this.#options.store.hasReceived', to: 'false' },
-    ],
+    patches: [{ file: CHECKPOINTER, from: 'if (!this.#options.hasState) void this.cutJournal()', to: '' }],
     detector: onDisk,
   },
   {
     name: 'the cut of the journal does not exclude the previous checkpoint',
-    patches: [{ file: CATCH_UP, from: 'checkpointer.coversJournal', to: 'false' }],
+    patches: [{ file: CHECKPOINTER, from: 'this.#options.journal.last === this.#number', to: 'false' }],
     detector: onDisk,
   },
   {

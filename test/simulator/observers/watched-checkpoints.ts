@@ -90,10 +90,6 @@ export class WatchedCheckpoints implements CheckpointStore {
     return this.#watched(await this.#settling(this.#inner.receive(origin, seal)))
   }
 
-  get hasReceived(): boolean {
-    return this.#inner.hasReceived
-  }
-
   discardReceived(): void {
     this.#inner.discardReceived()
   }

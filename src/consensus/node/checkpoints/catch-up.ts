@@ -271,8 +271,6 @@ export class CatchUp implements TurnPart {
   async #settle(installed: CheckpointReceiver): Promise<void> {
     const { core, checkpointer, clock, failed } = this.#options
     const pause = () => new Promise<void>((resolve) => void clock.after(SETTLE_MS, resolve))
-    // At the latest, the trial write of the readiness check adds a journal value.
-    while (checkpointer.coversJournal && !this.#stopped) await pause()
     for (;;) {
       while (core.openBatches?.delaysCheckpoints === true && !this.#stopped) await pause()
       try {

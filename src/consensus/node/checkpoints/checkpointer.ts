@@ -185,7 +185,7 @@ export class Checkpointer implements TurnPart {
   replayed(bytes: number): void {
     this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0, executionMs: 0 }
     // A crash may have lost the cut after an install. The record of this start follows it, and precedes every link.
-    if (this.#options.store.hasReceived) void this.cutJournal()
+    if (!this.#options.hasState) void this.cutJournal()
   }
 
   /** Called with the time that each slice of execution took. It is measured, because a machine may report no work. */
@@ -256,11 +256,6 @@ export class Checkpointer implements TurnPart {
    */
   cutJournal(): Promise<void> {
     return this.#options.journal.cut(this.#number + 1)
-  }
-
-  /** Whether the journal has no value after the last checkpoint, so that no cut could tell the next one from it. */
-  get coversJournal(): boolean {
-    return this.#options.journal.last === this.#number
   }
 
   /** The journal bytes retained only because a member has not executed them; updated every second. */
@@ -422,6 +417,9 @@ export class Checkpointer implements TurnPart {
   get #mayBegin(): boolean {
     if (this.#options.machine.isReleased) return false
     if (this.#options.core.isOutvoted) return false
+    // No cut could tell a checkpoint of an installed state from the previous one, if both had the same journal number.
+    // At the latest, the trial write of the readiness check adds a value.
+    if (this.#options.core.durably.isBlocked && this.#options.journal.last === this.#number) return false
     return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#backupBarrier.inFlight
   }
 

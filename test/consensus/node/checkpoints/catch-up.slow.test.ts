@@ -214,10 +214,11 @@ type Write = (group: JournalGroup, done: (error: unknown) => void) => void
 async function crashWhileCutting(trio: Trio): Promise<Executed> {
   await trio.start(LAGGARD)
   const laggard = trio.member(LAGGARD)
-  const journal = laggard.member.options.journal as unknown as { write: Write }
+  const journal = laggard.member.options.journal as unknown as { write: Write; first: number }
+  const { first } = journal
   const write = journal.write.bind(journal)
   const stalled: ((error: unknown) => void)[] = []
-  journal.write = (group, done) => (group.cut === 1 ? write(group, done) : void stalled.push(done))
+  journal.write = (group, done) => (group.cut === first ? write(group, done) : void stalled.push(done))
   await until(() => stalled.length > 0, 'the write of the cut')
   assert.is(laggard.metrics.checkpointsInstalled, 1)
   const reported = reportedBy(trio)
@@ -251,6 +252,39 @@ async function assertNoFallback(trio: Trio, reported: Executed): Promise<void> {
 /** Each history ends with all replicas stopped, and resolves with what the laggard has reported. */
 type Histories = Record<string, (trio: Trio) => Promise<Executed>>
 
+/** Restarts the laggard from its intact checkpoint, and stops it. Resolves with what it has reported. */
+async function restartIntact(trio: Trio): Promise<Executed> {
+  await trio.start(LAGGARD)
+  const reported = reportedBy(trio)
+  await trio.stopAll()
+  return reported
+}
+
+/**
+ * Lets the laggard install a checkpoint, with nothing journaled since its previous one, and leaves it partitioned.
+ * Resolves with a function that puts back the previous checkpoint.
+ */
+async function installInPartition(trio: Trio): Promise<() => void> {
+  let putBack = () => {}
+  await leaveBehind(trio, LONG, async () => {
+    const executedBy = (id: number) => trio.member(id).member.core.executed.vector[0]
+    await until(() => executedBy(LAGGARD) === executedBy(0), 'the writes')
+    isolate(trio)
+    await until(() => !coreOf(trio).hasQuorum, 'the laggard to notice the partition')
+    putBack = await takeLingering(trio)
+  })
+  // A second partition keeps the commits that follow the install out of the journal for a while.
+  const core = coreOf(trio)
+  const install = core.install.bind(core)
+  core.install = (parts) => {
+    isolate(trio)
+    return install(parts)
+  }
+  trio.network.healAll()
+  await until(() => trio.member(LAGGARD).metrics.checkpointsInstalled > 0, 'the install')
+  return putBack
+}
+
 /** A fallback would replay the whole journal. */
 const WITHOUT_PREVIOUS: Histories = {
   'a crash while the journal is cut': async (trio) => {
@@ -260,10 +294,15 @@ const WITHOUT_PREVIOUS: Histories = {
   'that crash, and a restart from the intact checkpoint': async (trio) => {
     await leaveBehind(trio, LONG)
     await crashWhileCutting(trio)
-    await trio.start(LAGGARD)
-    const reported = reportedBy(trio)
-    await trio.stopAll()
-    return reported
+    return await restartIntact(trio)
+  },
+  "that crash after another fetch has removed the peer's checkpoint, and a restart": async (trio) => {
+    await leaveBehind(trio, LONG)
+    await crashWhileCutting(trio)
+    const received = readdirSync(checkpointsOf(trio)).filter((name) => name.startsWith('received'))
+    assert.is(received.length, 1)
+    for (const name of received) rmSync(join(checkpointsOf(trio), name), { recursive: true })
+    return await restartIntact(trio)
   },
 }
 
@@ -280,27 +319,21 @@ const WITH_PREVIOUS: Histories = {
     return reported
   },
   'a partition in which nothing was journaled since the previous checkpoint': async (trio) => {
-    let putBack = () => {}
-    await leaveBehind(trio, LONG, async () => {
-      const executedBy = (id: number) => trio.member(id).member.core.executed.vector[0]
-      await until(() => executedBy(LAGGARD) === executedBy(0), 'the writes')
-      isolate(trio)
-      await until(() => !coreOf(trio).hasQuorum, 'the laggard to notice the partition')
-      putBack = await takeLingering(trio)
-    })
-    // A second partition keeps the commits that follow the install out of the journal for a while.
-    const core = coreOf(trio)
-    const install = core.install.bind(core)
-    core.install = (parts) => {
-      isolate(trio)
-      return install(parts)
-    }
+    const putBack = await installInPartition(trio)
+    await until(() => !coreOf(trio).hasQuorum, 'the second partition')
     trio.network.healAll()
-    await until(() => trio.member(LAGGARD).metrics.checkpointsInstalled > 0 && !core.hasQuorum, 'the install')
-    trio.network.healAll()
-    await until(() => !core.durably.isBlocked, 'the install to be durable')
+    await until(() => !coreOf(trio).durably.isBlocked, 'the install to be durable')
     const reported = reportedBy(trio)
     await trio.stopAll()
+    putBack()
+    return reported
+  },
+  'that partition, a checkpoint for a peer, and a restart': async (trio) => {
+    const putBack = await installInPartition(trio)
+    trio.member(LAGGARD).member.checkpointer?.neededByPeer(true)
+    await until(() => !coreOf(trio).hasQuorum, 'the second partition')
+    await trio.stopAll()
+    const reported = await restartIntact(trio)
     putBack()
     return reported
   },
