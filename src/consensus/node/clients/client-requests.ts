@@ -247,7 +247,9 @@ export class ClientRequests {
   ): void {
     // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
     const mayHold = mode !== 'min' || this.#replica.notReady === null
-    if (!mayHold || !to.timeHold.mustHold(group)) return this.#dispatch(to, group, mode, respond, min, nowMs, requester)
+    const seemsExpired = () => mode !== 'min' && to.expiries.mayBeDue(group, Math.floor(this.#clock.wall()))
+    if (!mayHold || !to.timeHold.mustHold(group, seemsExpired))
+      return this.#dispatch(to, group, mode, respond, min, nowMs, requester)
     to.timeHold.hold(group, respond, (copy, sinceMs) =>
       this.#dispatch(to, copy, mode, probedLate(respond), min, sinceMs, requester),
     )

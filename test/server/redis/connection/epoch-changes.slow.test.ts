@@ -80,6 +80,24 @@ for (const [where, roundTripMs] of [
   }
 }
 
+for (const removed of [null, 1]) {
+  test(`GET finds no expired key while the clocks are measured after a ${removed ? 'removal' : 'rollover'}`, () =>
+    withSites(async (cluster) => {
+      const { sites, sleep } = cluster
+      const [site] = sites
+      keepLinksOpen(cluster, Math.max(...ROUND_TRIP_MS.flat()))
+      await sleep(500)
+      await site.redis().call('set', 'expired', '5', 'px', '400')
+      await site.redis().call('set', 'live', '5', 'px', '100000')
+      await (removed === null ? rollOver(site) : site.runner.change({ kind: 'remove', id: removed }, true))
+      while (site.runner.member.epoch === 0 || site.runner.notReady !== null) await sleep(1)
+      const reply = site.redis().call('get', 'expired')
+      assert.is(await site.redis().call('get', 'live'), '5')
+      assert.is(site.runner.member.time.now(), null, 'a key that has not expired waits for nothing')
+      assert.is(await reply, null)
+    }))
+}
+
 /** Subscribes as a Sentinel client does. The result reads the first message so far; null if there is none. */
 async function watchSwitches(site: Site): Promise<() => Promise<Reply>> {
   const connection = site.redis()

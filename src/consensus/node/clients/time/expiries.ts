@@ -187,10 +187,14 @@ export class Expiries implements TurnPart {
     return this.#expiries.nextMs === Number.POSITIVE_INFINITY ? null : this.#due(group, this.#passedMs(isRepeated))
   }
 
-  /** Whether others may have expired a key of the group. {@link before} misses that while no majority is heard. */
-  mayBeDue(group: Uint8Array): boolean {
+  /**
+   * Whether others may have expired a key of the group. {@link before} misses that while no majority is heard.
+   *
+   * @param assumedMs stands in for the agreed time while that is unknown
+   */
+  mayBeDue(group: Uint8Array, assumedMs = Number.MAX_SAFE_INTEGER): boolean {
     if (this.#expiries.nextMs === Number.POSITIVE_INFINITY) return false
-    return this.#due(group, this.#options.time.now() ?? Number.MAX_SAFE_INTEGER) !== null
+    return this.#due(group, this.#options.time.now() ?? assumedMs) !== null
   }
 
   #due(group: Uint8Array, passedMs: number): Uint8Array | null {

@@ -39,6 +39,9 @@ interface HeldRequest {
  * permanently. If the time is still unknown after {@link REFUSAL_MS}, they proceed without it: most commands that ask
  * for it, such as `HSET` or the calls of JSON commands, never use it. The cycle restarts once the time has been
  * known.
+ *
+ * A request for a key that seems to have expired waits too, because only the agreed time can expire the key. It is not
+ * refused: when the wait is over, it finds the key.
  */
 export class TimeHold implements TurnPart {
   /** Whether a request has found the time unknown, so turns must call this part. */
@@ -54,18 +57,25 @@ export class TimeHold implements TurnPart {
     this.#options = options
   }
 
-  /** Whether the group must be passed to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`. */
-  mustHold(group: Uint8Array): boolean {
+  /**
+   * Whether the group must be passed to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`.
+   *
+   * @param seemsExpired whether a key of the group has expired by the local clock
+   */
+  mustHold(group: Uint8Array, seemsExpired = () => false): boolean {
     const { time, clock } = this.#options
     if (time.now() !== null) {
       if (this.#held.length === 0) this.#sinceMs = null
       return false
     }
     const nowMs = clock.now()
-    if (nowMs >= (this.#sinceMs ?? nowMs) + REFUSAL_MS || !this.#asksForTime(group)) return false
+    if (nowMs >= (this.#sinceMs ?? nowMs) + REFUSAL_MS) return false
+    const asks = this.#asksForTime(group)
+    if (!asks && !(time.isBeingMeasured && seemsExpired())) return false
     this.#beginWait(nowMs)
     if (this.#mayWait(nowMs)) return true
-    throw unknownTime()
+    if (asks) throw unknownTime()
+    return false
   }
 
   #beginWait(nowMs: number): void {
@@ -126,7 +136,7 @@ export class TimeHold implements TurnPart {
   #release(nowMs: number): void {
     for (const held of this.#take()) {
       try {
-        if (this.#options.time.now() === null) this.#holdAgain(held, nowMs)
+        if (this.#options.time.now() === null && this.#asksForTime(held.group)) this.#holdAgain(held, nowMs)
         else held.submit(held.group, held.sinceMs)
       } catch (error) {
         held.respond(refusalBy(error))

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { MAX_HOLD_MS, TimeHold } from '../../../../../src/consensus/node/clients/time/time-hold.ts'
 import { KeyValueStore } from '../../../../../src/embedded/key-value-store.ts'
+import { getCommand } from '../../../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../../../src/store/encoding/data-command.ts'
 import { script } from '../../../../upgrade/limit-cases.ts'
 
@@ -66,6 +67,23 @@ test('a wait starts again if the time was known only between two polls', () => {
   assert.equal(state.events, ['a'])
   hold.poll(state.nowMs + 2 * MAX_HOLD_MS)
   assert.equal(state.events, ['a', 'b refused', 'c refused'])
+})
+
+test('a request for a key that seems to have expired waits too, but is never refused', () => {
+  const { hold, state } = pausedDuringRelease()
+  const group = encodeGroup([getCommand('k')])
+  const mustHold = () => hold.mustHold(group, () => true)
+  assert.not(hold.mustHold(group))
+  assert.ok(mustHold())
+  hold.hold(
+    group,
+    ({ outcome }) => state.events.push(`get ${outcome}`),
+    () => state.events.push('get'),
+  )
+  state.nowMs += MAX_HOLD_MS
+  hold.poll(state.nowMs)
+  assert.equal(state.events, ['a', 'b refused', 'c refused', 'get'])
+  assert.not(mustHold())
 })
 
 test('a held script does not pass the local clock on to TIME', () => {
