@@ -312,7 +312,7 @@ export interface Requests {
    * is not ready, if the change has lasted `limitMs`, or if the account has ended. It must not throw. {@link submit}
    * and {@link read} wait by themselves.
    *
-   * @param limitMs by default 1 s, or half of the request timeout if that is less; 0 if the change removes this replica
+   * @param limitMs by default the lesser of 1 s and half of the request timeout, or 0 if this replica is being removed
    */
   awaitChange(resume: Resume, account?: Account, limitMs?: number): void
 
