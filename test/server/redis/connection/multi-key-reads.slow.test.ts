@@ -94,6 +94,14 @@ withKeys('scripts, watched transactions and very large reads go through the log'
   assert.equal(await read('EVAL_RO return(1) 2 x:a y:b'), [1, 'log'])
 })
 
+withKeys('expensive ones go through the log, where no GET queues behind them', async ({ read, write, sleep }) => {
+  await write([['SET', 'large', 'v'.repeat(1 << 20)]])
+  await sleep(COLD_MS)
+  const routes: string[] = []
+  for (const key of ['large', 'large', 'x:a', 'x:a', 'x:a']) routes.push((await read(`MGET ${key} y:b`))[1])
+  assert.equal([routes[1], routes.at(-1)], ['log', 'probe'])
+})
+
 withKeys(
   'across regions they go through the log',
   async ({ read }) => assert.equal(await read('MGET x:a y:b'), [['old', 'old'], 'log']),

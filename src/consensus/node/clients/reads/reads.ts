@@ -9,6 +9,7 @@ import { ResultWriter } from '../../../execution/results.ts'
 import { addFootprint, addTime, refusalOf } from '../../../execution/user-code.ts'
 import { ANY_REQUESTER, type Requester, type Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import { WORK_PER_MS } from '../../flow/work.ts'
 import type { UnexecutedGroup } from '../writes/proposals.ts'
 import {
   AppliedReads,
@@ -39,6 +40,9 @@ const MULTI_KEY_SHARE = 1 / 4
 
 /** A command with more keys and namespaces goes through the log. */
 const MAX_COMMAND_KEYS = 1 << 10
+
+/** Multi-key reads that are predicted to cost more go through the log, where cheap reads do not queue behind them. */
+const MAX_COMMAND_WORK = 2 * WORK_PER_MS
 
 /** A key that was written in the last one to two such periods, in ms, will probably be written during a probe too. */
 const HOT_MS = 5
@@ -152,7 +156,7 @@ export class Reads implements TurnPart {
     const { time, core } = this.#options
     // Across regions the log is as fast as a probe, so a multi-key read could only lose a round trip.
     if (!this.#readsKeys(bytes, time, isOrdered && core.peers.floorMs === 0)) return false
-    if (this.#ends !== null && !this.#isWorthProbing(bytes)) return false
+    if (this.#ends !== null && !this.#isWorthProbing(bytes, requester)) return false
     this.#add(bytes, nowMs, upTo, respond, isOrdered, requester)
     return true
   }
@@ -164,8 +168,9 @@ export class Reads implements TurnPart {
     this.#add(group, deadlineMs - this.#options.requestTimeoutMs, null, probedLate(respond), isOrdered, requester)
   }
 
-  /** Whether the opened group, which has a multi-key read, fits into the queue and is likely to get its results. */
-  #isWorthProbing({ length }: Uint8Array): boolean {
+  /** Whether the opened group, which has a multi-key read, is cheap, fits into the queue, and will probably succeed. */
+  #isWorthProbing({ length }: Uint8Array, { account }: Requester): boolean {
+    if ((account?.flow.extraWork ?? 0) > MAX_COMMAND_WORK) return false
     if (!this.#keys.hasRoom(MULTI_KEY_SHARE, this.#count, length)) return false
     const { core, clock } = this.#options
     const nowMs = clock.now()
