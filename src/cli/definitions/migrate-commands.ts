@@ -7,6 +7,7 @@ const LOCAL_REPLICA = 'redis://127.0.0.1:6401'
 const sharedFlags = {
   replace: toggle('overwrite keys that differ in the target'),
   delete: toggle('delete keys that exist only in the target'),
+  gentle: toggle('handle only 100 keys at a time: slower, but the clients of both sides wait less'),
   ...secretFlags,
   user: text('NAME', 'user in the cluster; the secret is the password'),
   tlsCa: tlsFlags.tlsCa,
@@ -20,7 +21,7 @@ const EXIT_CODES = [
 export const importing = {
   name: 'import',
   args: ['<URL>'],
-  usage: '<redis://HOST:PORT> [--check] [--to URL] [--replace] [--delete]',
+  usage: '<redis://HOST:PORT> [--check] [--to URL] [--replace] [--delete] [--gentle]',
   summary: 'Copies the keys of a running Redis server into a running cluster.',
   flags: {
     check: toggle('only list what the source uses that epaxos does not support; needs no cluster'),
@@ -49,7 +50,7 @@ export const importing = {
 export const exporting = {
   name: 'export',
   args: ['<URL>'],
-  usage: '<redis://HOST:PORT> [--from URL] [--replace] [--delete]',
+  usage: '<redis://HOST:PORT> [--from URL] [--replace] [--delete] [--gentle]',
   summary: 'Copies the keys of a running cluster to a Redis or Valkey server.',
   flags: {
     from: text('URL', 'Redis address of a replica of the source cluster', LOCAL_REPLICA),

@@ -5,10 +5,11 @@ import { MAX_KEY_BYTES, MAX_STRING_BYTES, MAX_VALUE_BYTES } from '../../store/en
 import { DATABASES, storedKey } from '../../store/encoding/databases.ts'
 import { type Ask, type Reply, ReplyError, refusalOf } from './connection.ts'
 import { READERS } from './contents.ts'
-import { keyText, scanBySize } from './keys.ts'
+import { forEachKey, keyText, type Stat } from './keys.ts'
 import { type Item, sizeOf } from './pieces.ts'
 import type { Server } from './server.ts'
 import type { Source } from './source.ts'
+import type { Window } from './window.ts'
 
 /** What a Redis uses that epaxos does not support. Each warning and note is one line of text. */
 export interface Findings {
@@ -23,23 +24,21 @@ export interface Findings {
 }
 
 /**
- * Reads the command statistics and settings of the source, and the wanted keys of these databases, until `signal` is
- * aborted. It writes nothing. Rejects if a connection breaks.
+ * Reads the command statistics and settings of the source, and the wanted keys of these databases, within the
+ * window. It writes nothing. Rejects if a connection breaks.
  */
 export async function checkSource(
   source: Source,
   databases: readonly number[],
-  signal: AbortSignal,
-  isWanted?: (key: Buffer) => boolean,
+  window: Window,
+  isWanted: (key: Buffer) => boolean = () => true,
 ): Promise<Findings> {
   const { warnings, notes } = await checkCommands(source)
   const census = new KeyCensus()
   for (const database of databases) {
     await source.select(database)
     for (const { server } of source.shards) {
-      for await (const keys of scanBySize([server.ask], signal, isWanted)) {
-        await Promise.all(keys.map((key) => census.add(server.ask, database, key)))
-      }
+      await forEachKey([server.ask], window, isWanted, (key, stat) => census.add(server.ask, database, key, stat))
     }
   }
   const { types, bytes } = census
@@ -99,12 +98,12 @@ class KeyCensus {
   bytes = 0
   readonly #problems = new Map<string, { count: number; readonly example: string }>()
 
-  async add(ask: Ask, database: number, key: Buffer): Promise<void> {
+  async add(ask: Ask, database: number, key: Buffer, stat: Stat): Promise<void> {
     const problems = new Set<string>()
     if (database >= DATABASES) problems.add(`a database above ${DATABASES - 1}`)
     const maxKeyBytes = MAX_KEY_BYTES - (storedKey(database, key).length - key.length)
     if (key.length > maxKeyBytes) problems.add(`a name above ${maxKeyBytes} bytes`)
-    const refusal = await this.#measure(ask, key, problems).catch(refusalOf)
+    const refusal = await this.#measure(ask, key, stat, problems).catch(refusalOf)
     if (refusal instanceof ReplyError) problems.add(`unreadable contents (${refusal.message.split(' ')[0]})`)
     for (const problem of problems) {
       const found = this.#problems.get(problem) ?? { count: 0, example: keyText(database, key) }
@@ -120,19 +119,19 @@ class KeyCensus {
     return lines.sort()
   }
 
-  async #measure(ask: Ask, key: Buffer, problems: Set<string>): Promise<void> {
-    const type = String(await ask(['TYPE', key]))
+  async #measure(ask: Ask, key: Buffer, stat: Stat, problems: Set<string>): Promise<void> {
+    const type = stat.isShort ? 'string' : String(await ask(['TYPE', key]))
     if (type === 'none') return
     this.types.set(type, (this.types.get(type) ?? 0) + 1)
     this.bytes += key.length
     const reader = READERS.get(type)
     if (reader === undefined) problems.add(`the type ${type}`)
     else if (type === 'string') {
-      const length = (await ask(['STRLEN', key])) as number
+      const length = stat.isShort ? stat.bytes : ((await ask(['STRLEN', key])) as number)
       this.bytes += length
       if (length > MAX_STRING_BYTES) problems.add(`a string above ${MAX_STRING_BYTES} bytes`)
     } else {
-      for await (const items of reader(ask, key)) {
+      for await (const items of reader.read(ask, key)) {
         for (const item of items) {
           this.bytes += sizeOf(item.args)
           const problem = problemOf(item)

@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
+import { latin1 } from '../../core/base/bytes.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
 
 const CONNECT_MS = 5000
@@ -8,7 +9,8 @@ const CONNECT_MS = 5000
 /** A server that owes a reply and is silent for this long counts as failed. */
 const SILENCE_MS = 60_000
 
-const NEWLINE = Buffer.from('\r\n')
+const [CR, LF] = [0x0d, 0x0a]
+const NEWLINE_BYTES = 2
 
 /** A Redis command with its arguments. */
 export type Line = readonly (Buffer | string)[]
@@ -94,14 +96,13 @@ export class RespConnection {
     new Promise((resolve, reject) => {
       if (this.#ended !== null) return reject(this.#ended)
       this.#pending.push({ resolve, reject })
-      this.#writer.array(line.length)
-      for (const arg of line) this.#writer.bytes(Buffer.from(arg))
       // The commands of one turn of the event loop share a system call.
-      if (this.#socket.writableCorked === 0) {
-        this.#socket.cork()
-        process.nextTick(() => this.#socket.uncork())
+      if (this.#writer.length === 0) process.nextTick(() => this.#socket.write(this.#writer.take()))
+      this.#writer.array(line.length)
+      for (const arg of line) {
+        if (typeof arg === 'string') this.#writer.text(arg)
+        else this.#writer.bytes(arg)
       }
-      this.#socket.write(this.#writer.take())
     })
 
   get bytesWritten(): number {
@@ -130,13 +131,14 @@ export class RespConnection {
 
   /** Parses one string, integer or array header. Returns the offset of the next one, or 0 if it is incomplete. */
   #read(bytes: Buffer, at: number): number {
-    const lineEnd = bytes.indexOf(NEWLINE, at)
+    let lineEnd = at
+    while (lineEnd + 1 < bytes.length && (bytes[lineEnd] !== CR || bytes[lineEnd + 1] !== LF)) lineEnd++
     this.#needed = bytes.length - at + 1
-    if (lineEnd < 0) return 0
-    const [type, text] = [String.fromCharCode(bytes[at] as number), bytes.subarray(at + 1, lineEnd)]
-    const next = lineEnd + NEWLINE.length
-    if (type === '+') this.#found(text)
-    else if (type === '-') this.#found(new ReplyError(String(text)))
+    const next = lineEnd + NEWLINE_BYTES
+    if (next > bytes.length) return 0
+    const [type, text] = [String.fromCharCode(bytes[at] as number), latin1(bytes, at + 1, lineEnd)]
+    if (type === '+') this.#found(bytes.subarray(at + 1, lineEnd))
+    else if (type === '-') this.#found(new ReplyError(bytes.toString('utf8', at + 1, lineEnd)))
     else if (type === ':') this.#found(Number(text))
     else if (type !== '$' && type !== '*') this.#socket.destroy(new Error('invalid RESP reply: not a Redis server'))
     else if (Number(text) < 0) this.#found(null)
@@ -145,10 +147,10 @@ export class RespConnection {
       this.#endArray()
     } else {
       const end = next + Number(text)
-      this.#needed = end + NEWLINE.length - at
+      this.#needed = end + NEWLINE_BYTES - at
       if (bytes.length - at < this.#needed) return 0
       this.#found(bytes.subarray(next, end))
-      return end + NEWLINE.length
+      return end + NEWLINE_BYTES
     }
     return next
   }

@@ -3,29 +3,32 @@ import type { Ask } from './connection.ts'
 import { batchesOf, type Item, Pager, type Pieces, pairs } from './pieces.ts'
 import { readStream } from './streams.ts'
 
-type Reader = (ask: Ask, key: Buffer) => Pieces
+/** `wasShort` says that the key is probably a string of one piece, which saves a command. */
+type Reader = (ask: Ask, key: Buffer, wasShort?: boolean) => Pieces
 
 /** The reader for each reply of `TYPE`. Arrays and module types have none. A reader rejects on an error reply. */
-export const READERS: ReadonlyMap<string, Reader> = new Map([
-  ['string', readString],
-  ['list', readList],
-  ['set', readSet],
-  ['zset', readSortedSet],
-  ['hash', readHash],
-  ['stream', readStream],
+export const READERS: ReadonlyMap<string, { read: Reader; lengthCommand: string }> = new Map([
+  ['string', { read: readString, lengthCommand: 'STRLEN' }],
+  ['list', { read: readList, lengthCommand: 'LLEN' }],
+  ['set', { read: readSet, lengthCommand: 'SCARD' }],
+  ['zset', { read: readSortedSet, lengthCommand: 'ZCARD' }],
+  ['hash', { read: readHash, lengthCommand: 'HLEN' }],
+  ['stream', { read: readStream, lengthCommand: 'XLEN' }],
 ])
 
 /** The reply of `PTTL` and `HPEXPIRETIME` if there is no TTL. That for a missing key or field is negative, too. */
 export const NO_TTL = -1
 
 /** A long string is read in pieces of this size. Its digest depends on that, so all servers must use the same. */
-const ZEROS = Buffer.alloc(256 << 10)
+export const STRING_PIECE_BYTES = 256 << 10
+const ZEROS = Buffer.alloc(STRING_PIECE_BYTES)
 
-async function* readString(ask: Ask, key: Buffer): Pieces {
-  const length = (await ask(['STRLEN', key])) as number
+async function* readString(ask: Ask, key: Buffer, wasShort = false): Pieces {
+  const length = wasShort ? 0 : ((await ask(['STRLEN', key])) as number)
   if (length <= MAX_VALUE_BYTES) {
     const value = (await ask(['GET', key])) as Buffer | null
-    if (value !== null) yield [{ command: 'SET', args: [value] }]
+    if (value !== null && value.length > MAX_VALUE_BYTES) yield* readString(ask, key)
+    else if (value !== null) yield [{ command: 'SET', args: [value] }]
     return
   }
   for (let start = 0; start < length; start += ZEROS.length) {

@@ -2,14 +2,17 @@ import { type Ask, ReplyError } from './connection.ts'
 import { NO_TTL, READERS, withFieldTtls } from './contents.ts'
 import { Digest } from './digest.ts'
 import { Draft } from './draft.ts'
+import type { Stat } from './keys.ts'
 import type { Item } from './pieces.ts'
-import type { Target } from './target.ts'
 
 /** The two sides have their own clocks, and a key may expire a little early: expiry times this close are equal. */
 const EXPIRY_TOLERANCE_MS = 2000
 
 /** The outcome of copying one source key. */
 export type CopyOutcome = 'copied' | 'same' | 'replaced' | 'differs' | 'changed' | 'inexact'
+
+/** The connection to the source, the two to the target, and whether a copy may overwrite a key. */
+type Route = Readonly<{ source: Ask; read: Ask; write: Ask; replace: boolean }>
 
 /** What was read of a key on one side. */
 interface Summary {
@@ -24,41 +27,57 @@ interface Summary {
 /**
  * Compares a key of the source with that of the target, and copies it if it is missing there, or differs and `replace`
  * is set. Resolves with null if the key has gone meanwhile. Rejects with a `ReplyError` if a side refuses a command.
+ * @param from the stat of the key at the source
+ * @param to its stat at the target, if that is known
  */
-export async function copyKey(source: Ask, target: Target, key: Buffer, replace: boolean): Promise<CopyOutcome | null> {
-  const present = await read(target.read, key)
+export async function copyKey(route: Route, key: Buffer, from: Stat, to?: Stat): Promise<CopyOutcome | null> {
+  const { source, replace } = route
+  const present = await read(route.read, key, to)
   if (present !== null) {
-    const original = await read(source, key)
+    const original = await read(source, key, from)
     if (original === null) return null
     if (isEqual(original, present)) return 'same'
     if (!replace) return 'differs'
   }
-  const written = await transfer(source, target.write, key, replace)
+  // A key that was missing at its stat may exist by now, also because SCAN can return it twice. It is then compared.
+  const wasMissing = to?.type === 'none'
+  const written = await transfer(route, key, from, replace && !wasMissing)
+  if (written === 'differs' && wasMissing) return await copyKey(route, key, from)
   if (written === null || written === 'differs') return written
-  const [original, copy] = await Promise.all([written.isAtomic ? written : read(source, key), read(target.read, key)])
+  const reread = written.isAtomic ? written : read(source, key)
+  const [original, copy] = await Promise.all([reread, read(route.read, key, from)])
   if (!isEqual(written, original)) return 'changed'
   if (!isEqual(written, copy)) return 'inexact'
   return present === null ? 'copied' : 'replaced'
 }
 
-/** Reads a key, and passes each piece to `onPiece`. Resolves with null if the key does not exist to the end. */
+/**
+ * Reads a key, and passes each piece to `onPiece`. Resolves with null if the key does not exist to the end.
+ * @param expected saves the commands for the type and the length, unless the key turns out to have others
+ */
 async function read(
   ask: Ask,
   key: Buffer,
+  expected?: Stat,
   onPiece?: (items: readonly Item[]) => Promise<void>,
 ): Promise<Summary | null> {
-  const type = String(await ask(['TYPE', key]))
+  const type = expected?.type ?? String(await ask(['TYPE', key]))
   if (type === 'none') return null
-  const reader = READERS.get(type)
-  if (reader === undefined) throw new ReplyError(`unsupported type ${type}`)
   const digest = new Digest()
   let [pieceCount, itemCount] = [0, 0]
-  for await (const piece of reader(ask, key)) {
-    const items = type === 'hash' ? await withFieldTtls(ask, key, piece) : piece
-    for (const item of items) digest.add(item)
-    pieceCount++
-    itemCount += items.length
-    if (items.length > 0) await onPiece?.(items)
+  try {
+    const reader = READERS.get(type)
+    if (reader === undefined) throw new ReplyError(`unsupported type ${type}`)
+    for await (const piece of reader.read(ask, key, expected?.isShort)) {
+      const items = type === 'hash' ? await withFieldTtls(ask, key, piece) : piece
+      digest.add(items)
+      pieceCount++
+      itemCount += items.length
+      if (items.length > 0) await onPiece?.(items)
+    }
+  } catch (error) {
+    if (expected === undefined || pieceCount > 0 || !(error instanceof ReplyError)) throw error
+    return await read(ask, key, undefined, onPiece)
   }
   const askedMs = performance.now()
   const ttlMs = (await ask(['PTTL', key])) as number
@@ -78,7 +97,7 @@ function isEqual(one: Summary, other: Summary | null): boolean {
   return (
     one.minExpiryMs <= other.maxExpiryMs + EXPIRY_TOLERANCE_MS &&
     other.minExpiryMs <= one.maxExpiryMs + EXPIRY_TOLERANCE_MS &&
-    one.digest.after(timeMs) === other.digest.after(timeMs)
+    one.digest.equals(other.digest, timeMs)
   )
 }
 
@@ -86,12 +105,12 @@ function isEqual(one: Summary, other: Summary | null): boolean {
  * Copies a key, which appears atomically in the target, and resolves with what was read. Resolves with `differs` if a
  * client has created the key meanwhile and it must stay, and with null if it has expired meanwhile.
  */
-async function transfer(source: Ask, target: Ask, key: Buffer, replace: boolean): Promise<Summary | 'differs' | null> {
-  const draft = new Draft(target, key)
+async function transfer(route: Route, key: Buffer, from: Stat, replace: boolean): Promise<Summary | 'differs' | null> {
+  const draft = new Draft(route.write, key)
   try {
-    const summary = await read(source, key, (items) => draft.append(items))
+    const summary = await read(route.source, key, from, (items) => draft.append(items))
     if (summary === null) return null
-    if (!(await draft.finish())) {
+    if (!(await draft.finish(Number.isFinite(summary.maxExpiryMs)))) {
       if (isExpiring(summary)) return null
       throw new ReplyError('the unfinished copy was deleted')
     }

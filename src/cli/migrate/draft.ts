@@ -31,9 +31,11 @@ function tagOf(slot: number): number {
 export class Draft {
   readonly #target: Ask
   readonly #key: Buffer
-  readonly #name: Buffer
+  #temporary: Buffer | undefined
   /** The value of a short string, which needs no temporary key. */
   #value: Buffer | null = null
+  /** The command that creates the temporary key, while it is the only one. It can then be sent with the rename. */
+  #only: Line | null = null
   #exists = false
   /** Whether the hash has an extra field, which keeps it in existence if all the fields written so far expire. */
   #isPinned = false
@@ -41,7 +43,11 @@ export class Draft {
   constructor(target: Ask, key: Buffer) {
     this.#target = target
     this.#key = key
-    this.#name = Buffer.from(`${DRAFT_PREFIX}${randomUUID()}{${tagOf(hashSlotOf(key))}}`)
+  }
+
+  get #name(): Buffer {
+    this.#temporary ??= Buffer.from(`${DRAFT_PREFIX}${randomUUID()}{${tagOf(hashSlotOf(this.#key))}}`)
+    return this.#temporary
   }
 
   /** Adds the next piece, which must not be empty. */
@@ -52,18 +58,22 @@ export class Draft {
       return
     }
     const lines = commandsOf(items, this.#name)
-    if (!this.#exists) {
-      this.#exists = true
+    if (!this.#exists && this.#only === null) {
       this.#isPinned = first.expiryMs !== undefined
       if (this.#isPinned) lines.unshift(['HSET', this.#name, this.#name, ''])
-      lines.splice(1, 0, ['PEXPIRE', this.#name, String(DRAFT_TTL_MS)])
+      // A transaction continues after an error, so with several commands it could publish a part of the key.
+      if (lines.length === 1) this.#only = lines.pop() as Line
     }
-    await this.#send(lines)
+    if (lines.length > 0) await this.#write(lines)
   }
 
-  /** Call this after the last piece. Resolves with false if the temporary key was deleted, or has expired. */
-  async finish(): Promise<boolean> {
-    if (this.#value !== null) return true
+  /**
+   * Call this after the last piece. Resolves with false if the temporary key was deleted, or has expired.
+   * @param hasTtl the contents are then written before the TTL is computed, so that their transfer does not extend it
+   */
+  async finish(hasTtl: boolean): Promise<boolean> {
+    if (this.#only !== null && hasTtl) await this.#write([])
+    if (!this.#exists) return true
     if (this.#isPinned) await this.#target(['HDEL', this.#name, this.#name])
     // If the key was deleted between two pieces, the later one has created it again, without the TTL.
     return ((await this.#target(['PTTL', this.#name])) as number) > 0
@@ -81,15 +91,26 @@ export class Draft {
       return (await this.#target(['SET', key, this.#value, ...options])) !== null
     }
     const ttl = hasTtl ? ['PEXPIRE', this.#name, String(ttlMs)] : ['PERSIST', this.#name]
-    const replies = await this.#send([['MULTI'], ttl, [replace ? 'RENAME' : 'RENAMENX', this.#name, key], ['EXEC']])
-    const isRenamed = (replies.at(-1) as Reply[])[1] !== 0
-    this.#exists = !isRenamed
-    return isRenamed
+    const rename = [replace ? 'RENAME' : 'RENAMENX', this.#name, key]
+    // A failed RENAMENX leaves the temporary key, which by then has lost its own TTL.
+    const lines = [this.#only ?? ttl, rename, ['DEL', this.#name]]
+    const replies = await this.#send([['MULTI'], ...lines, ['EXEC']])
+    this.#exists = false
+    return (replies.at(-1) as Reply[])[1] !== 0
   }
 
   /** Deletes the temporary key, unless it was published. */
   async discard(): Promise<void> {
     if (this.#exists) await this.#target(['DEL', this.#name])
+  }
+
+  /** Sends the command that was held back, and then these. The temporary key gets its TTL as soon as it exists. */
+  async #write(lines: Line[]): Promise<void> {
+    if (this.#only !== null) lines.unshift(this.#only)
+    if (!this.#exists) lines.splice(1, 0, ['PEXPIRE', this.#name, String(DRAFT_TTL_MS)])
+    this.#only = null
+    this.#exists = true
+    await this.#send(lines)
   }
 
   #send(lines: readonly Line[]): Promise<Reply[]> {

@@ -1,18 +1,20 @@
+import { MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import { cut } from '../base/output.ts'
-import { type Ask, type Line, ReplyError, refusalOf } from './connection.ts'
+import { type Ask, type Line, refusalOf } from './connection.ts'
+import { READERS, STRING_PIECE_BYTES } from './contents.ts'
+import { MAX_BYTES, type Window } from './window.ts'
 
-const BATCH = ['COUNT', '100']
+/** The assumed size of a key if a server refuses to report it. */
+const UNKNOWN_BYTES = MAX_BYTES / 16
 
-/** The total size of the keys that are read at once. Many large replies in one pipeline would time out. */
-const CONCURRENT_BYTES = 2 << 20
-/** The assumed size of a key if a server refuses `MEMORY USAGE`. */
-const UNKNOWN_BYTES = CONCURRENT_BYTES / 16
+/** The memory of an element in this program, however compactly a server stores it. */
+const ELEMENT_BYTES = 128
 
 /** Longer names are shortened in messages. */
 const MAX_SHOWN = 200
 
 /** Yields the keys of the selected database in batches, until `signal` is aborted. `options` are those of `SCAN`. */
-export async function* scanKeys(ask: Ask, signal: AbortSignal, options: Line = BATCH): AsyncGenerator<Buffer[]> {
+export async function* scanKeys(ask: Ask, signal: AbortSignal, options: Line): AsyncGenerator<Buffer[]> {
   let cursor = '0'
   while (!signal.aborted) {
     const [next, keys] = (await ask(['SCAN', cursor, ...options])) as [Buffer, Buffer[]]
@@ -22,32 +24,50 @@ export async function* scanKeys(ask: Ask, signal: AbortSignal, options: Line = B
   }
 }
 
+/** What a server has reported about a key. The key may have changed since. */
+export interface Stat {
+  /** The reply of `TYPE`; undefined if the server has refused it. */
+  readonly type: string | undefined
+  /** Whether it is a string that is read in one piece. Its size is then its length. */
+  readonly isShort: boolean
+  readonly bytes: number
+}
+
+async function statOf(ask: Ask, key: Buffer): Promise<Stat> {
+  let type: string | undefined
+  try {
+    type = String(await ask(['TYPE', key]))
+    const command = READERS.get(type)?.lengthCommand
+    if (command === undefined) return { type, isShort: false, bytes: 0 }
+    const length = (await ask([command, key])) as number
+    if (type === 'string' && length <= MAX_VALUE_BYTES) return { type, isShort: true, bytes: length }
+    // The pieces of a sparse string contain its zeros. Elements alone never leave room for fewer than 100 keys.
+    const minBytes = type === 'string' ? STRING_PIECE_BYTES : Math.min(length * ELEMENT_BYTES, MAX_BYTES / 100)
+    return { type, isShort: false, bytes: Math.max(minBytes, Number(await ask(['MEMORY', 'USAGE', key]))) }
+  } catch (error) {
+    refusalOf(error)
+    return { type, isShort: false, bytes: UNKNOWN_BYTES }
+  }
+}
+
 /**
- * Like {@link scanKeys} at the first server, but a batch is one key, or is small enough on all of the servers for its
- * keys to be read concurrently. It omits the keys that are not wanted.
+ * Calls `handle` for each wanted key of the first server, with its stat at each of the servers, concurrently within
+ * the window. Resolves when all calls have ended, and rejects if one rejects.
  */
-export async function* scanBySize(
+export async function forEachKey(
   servers: readonly [Ask, ...Ask[]],
-  signal: AbortSignal,
-  isWanted: (key: Buffer) => boolean = () => true,
-): AsyncGenerator<Buffer[]> {
-  const sizeAt = async (ask: Ask, key: Buffer) => {
-    const reply = await ask(['MEMORY', 'USAGE', key]).catch(refusalOf)
-    return reply instanceof ReplyError ? UNKNOWN_BYTES : Number(reply)
+  window: Window,
+  isWanted: (key: Buffer) => boolean,
+  handle: (key: Buffer, ...stats: [Stat, ...Stat[]]) => Promise<void>,
+): Promise<void> {
+  const measure = async (key: Buffer) => {
+    const stats = (await Promise.all(servers.map((ask) => statOf(ask, key)))) as [Stat, ...Stat[]]
+    return { bytes: key.length + Math.max(...stats.map(({ bytes }) => bytes)), run: () => handle(key, ...stats) }
   }
-  const maxSizeOf = async (key: Buffer) => Math.max(...(await Promise.all(servers.map((ask) => sizeAt(ask, key)))))
-  for await (const scanned of scanKeys(servers[0], signal)) {
-    const keys = scanned.filter(isWanted)
-    const sizes = await Promise.all(keys.map(maxSizeOf))
-    for (let start = 0, end = 1; start < keys.length && !signal.aborted; start = end++) {
-      let total = sizes[start] as number
-      for (; end < keys.length; end++) {
-        total += sizes[end] as number
-        if (total > CONCURRENT_BYTES) break
-      }
-      yield keys.slice(start, end)
-    }
+  for await (const keys of scanKeys(servers[0], window.signal, window.scanOptions)) {
+    await window.add(await Promise.all(keys.filter(isWanted).map(measure)))
   }
+  await window.drain()
 }
 
 /** Names a key in a message. */

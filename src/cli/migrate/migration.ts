@@ -1,11 +1,12 @@
 import { listed, mebibytes } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
-import { ReplyError, refusalOf } from './connection.ts'
+import { type Ask, ReplyError, refusalOf } from './connection.ts'
 import { copyKey } from './copy.ts'
 import { DRAFT_PREFIX, isDraft } from './draft.ts'
-import { keyText, scanBySize, scanKeys } from './keys.ts'
+import { forEachKey, keyText, scanKeys } from './keys.ts'
 import type { Source } from './source.ts'
 import type { Target } from './target.ts'
+import type { Window } from './window.ts'
 
 /** At most this many problem keys are listed; the rest are only counted. */
 const MAX_LISTED = 100
@@ -38,15 +39,15 @@ export class Migration {
   readonly #source: Source
   readonly #target: Target
   readonly #options: MigrationOptions
-  readonly #signal: AbortSignal
+  readonly #window: Window
   readonly #counts = new Map<Outcome, number>()
   #named = 0
 
-  constructor(source: Source, target: Target, options: MigrationOptions, signal: AbortSignal) {
+  constructor(source: Source, target: Target, options: MigrationOptions, window: Window) {
     this.#source = source
     this.#target = target
     this.#options = options
-    this.#signal = signal
+    this.#window = window
   }
 
   get isIncomplete(): boolean {
@@ -71,24 +72,35 @@ export class Migration {
     await this.#removeDrafts()
     const shards = isInSource ? this.#source.shards.map(({ server }) => server.ask) : []
     const isWanted = (key: Buffer) => {
+      if (isDraft(key)) return false
       const isOwn = this.#target.owns(key)
-      if (!isOwn && !isDraft(key)) this.#count(keyText(number, key), 'skipped')
+      if (!isOwn) this.#count(number, key, 'skipped')
       return isOwn
     }
-    for (const shard of shards) {
-      for await (const keys of scanBySize([shard, this.#target.read], this.#signal, isWanted)) {
-        await this.#each(number, keys, (key) => copyKey(shard, this.#target, key, this.#options.replace))
-      }
+    const { read } = this.#target
+    for (const source of shards) {
+      const route = { source, read, write: this.#write, replace: this.#options.replace }
+      await forEachKey([source, read], this.#window, isWanted, async (key, original, present) => {
+        this.#count(number, key, await copyKey(route, key, original, present).catch(refusalOf))
+      })
     }
-    for await (const keys of scanKeys(this.#target.read, this.#signal)) {
+    for await (const keys of scanKeys(read, this.#window.signal, this.#window.scanOptions)) {
       await this.#removeExtra(number, isInSource ? await this.#missingInSource(number, keys) : keys)
     }
+  }
+
+  /** Sends a command of a copy to the target, and reports its latency to the window. */
+  readonly #write: Ask = async (line) => {
+    const sentMs = performance.now()
+    const reply = await this.#target.write(line)
+    this.#window.observe(performance.now() - sentMs)
+    return reply
   }
 
   /** Deletes the temporary keys of an interrupted run, whose memory this run may need. */
   async #removeDrafts(): Promise<void> {
     const options = ['MATCH', `${DRAFT_PREFIX}*`, 'COUNT', '1000']
-    for await (const keys of scanKeys(this.#target.read, this.#signal, options)) {
+    for await (const keys of scanKeys(this.#target.read, this.#window.signal, options)) {
       await Promise.all(keys.filter(isDraft).map((key) => this.#target.write(['DEL', key])))
     }
   }
@@ -97,8 +109,7 @@ export class Migration {
   async #each(database: number, keys: readonly Buffer[], handle: (key: Buffer) => Promise<Outcome | null>) {
     await Promise.all(
       keys.map(async (key) => {
-        const outcome = isDraft(key) ? null : await handle(key).catch(refusalOf)
-        if (outcome !== null) this.#count(keyText(database, key), outcome)
+        if (!isDraft(key)) this.#count(database, key, await handle(key).catch(refusalOf))
       }),
     )
   }
@@ -124,11 +135,12 @@ export class Migration {
     })
   }
 
-  #count(key: string, outcome: Outcome | ReplyError): void {
+  #count(database: number, key: Buffer, outcome: Outcome | ReplyError | null): void {
+    if (outcome === null) return
     const name = outcome instanceof ReplyError ? 'failed' : outcome
     this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1)
     if (LEFT.includes(name) && this.#named++ < MAX_LISTED) {
-      printError(`${outcome instanceof ReplyError ? outcome.message : OUTCOMES[name]}: ${key}`)
+      printError(`${outcome instanceof ReplyError ? outcome.message : OUTCOMES[name]}: ${keyText(database, key)}`)
     }
   }
 }

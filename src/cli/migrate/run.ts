@@ -4,11 +4,13 @@ import { printError } from '../base/print-error.ts'
 import { configurationError, defined, type ParsedInput, readSecret } from '../base/settings.ts'
 import { stopSignal } from '../base/stop.ts'
 import type { exporting, importing } from '../definitions/migrate-commands.ts'
+import { tuneV8 } from '../replica/v8.ts'
 import { checkSource, type Findings } from './check.ts'
 import type { Login } from './connection.ts'
 import { Migration } from './migration.ts'
 import { Source } from './source.ts'
 import { Target } from './target.ts'
+import { Window } from './window.ts'
 
 const PROGRESS_INTERVAL_MS = 1000
 
@@ -29,6 +31,7 @@ interface Job {
   readonly only: number | null
   readonly replace: boolean
   readonly delete: boolean
+  readonly gentle: boolean
 }
 
 /** Resolves with the exit code. Rejects with an `EpaxosError` with code `configuration` if an argument is wrong. */
@@ -54,18 +57,20 @@ function jobOf(name: Job['name'], given: ImportInput | ExportInput, clusterUrl: 
       `cannot ${name} into another database: if the target URL ends with ${to.url.pathname}, so must the source URL`,
     )
   }
-  return { name, from, to, only, replace: settings.replace, delete: settings.delete }
+  return { name, from, to, only, replace: settings.replace, delete: settings.delete, gentle: settings.gentle }
 }
 
 /** Connects to the source, runs an action that resolves with whether it succeeded, and resolves with the exit code. */
 async function withSource(job: Job, action: typeof migrate): Promise<number> {
   const { name, from, only } = job
+  // The keys in flight leave much garbage, which V8 would let grow to several hundred MB.
+  tuneV8(() => 0)
   const signal = stopSignal()
   const source = new Source()
   try {
     await source.connect(from.url, from.login)
     if (only !== null && !(await source.select(only))) throw new Error(`${from.url.host} has no database ${only}`)
-    const isSuccess = await action(job, source, signal)
+    const isSuccess = await action(job, source, new Window(signal, job.gentle))
     if (signal.aborted) printError(`${name}: interrupted, so the result is incomplete: run it again`)
     return isSuccess && !signal.aborted ? Exit.done : Exit.failed
   } catch (error) {
@@ -76,8 +81,8 @@ async function withSource(job: Job, action: typeof migrate): Promise<number> {
   }
 }
 
-async function check(job: Job, source: Source, signal: AbortSignal): Promise<boolean> {
-  const { warnings, notes, types, bytes } = await findingsOf(job, source, signal)
+async function check(job: Job, source: Source, window: Window): Promise<boolean> {
+  const { warnings, notes, types, bytes } = await findingsOf(job, source, window)
   await source.verify()
   process.stdout.write(
     listed([
@@ -90,11 +95,11 @@ async function check(job: Job, source: Source, signal: AbortSignal): Promise<boo
   return warnings.length === 0
 }
 
-function findingsOf({ only }: Job, source: Source, signal: AbortSignal, target?: Target): Promise<Findings> {
-  return checkSource(source, only === null ? source.databases : [only], signal, target?.owns)
+function findingsOf({ only }: Job, source: Source, window: Window, target?: Target): Promise<Findings> {
+  return checkSource(source, only === null ? source.databases : [only], window, target?.owns)
 }
 
-async function migrate(job: Job, source: Source, signal: AbortSignal): Promise<boolean> {
+async function migrate(job: Job, source: Source, window: Window): Promise<boolean> {
   const { name, from, to, only } = job
   const target = await Target.open(to.url, to.login)
   let progress = () => 'checking the source'
@@ -104,8 +109,8 @@ async function migrate(job: Job, source: Source, signal: AbortSignal): Promise<b
     if (replicationId && source.shards.some(({ info }) => info.replicationId === replicationId)) {
       throw new Error(`the source and the target are the same: ${from.url.host} and ${to.url.host} serve one data set`)
     }
-    if (name === 'import') warn(await findingsOf(job, source, signal, target), Number(fields.maxmemory ?? 0))
-    const migration = new Migration(source, target, job, signal)
+    if (name === 'import') warn(await findingsOf(job, source, window, target), Number(fields.maxmemory ?? 0))
+    const migration = new Migration(source, target, job, window)
     progress = () => migration.progress()
     const used = [...new Set([...source.databases, ...(databases ?? [])])].sort((a, b) => a - b)
     for (const database of only === null ? used : [only]) await migration.database(database)

@@ -46,7 +46,7 @@ const TESTED_MAJORS = [20, 22, 24, 26]
 const CHECK_INTERVAL_MS = 10_000
 
 /**
- * Sets up V8's garbage collector for the process of a replica. How much a large heap may grow stays V8's own decision.
+ * Sets up V8's garbage collector for a replica or a migration. How much a large heap may grow stays V8's own decision.
  * A flag that the process was started with keeps its value.
  *
  * @param dataBytes returns the memory that the data takes

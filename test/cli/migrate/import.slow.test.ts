@@ -110,6 +110,20 @@ if (canRun('imports from Redis', 'Redis 8')) {
     assert.match((await run('--replace')).stdout, /^1 keys +refused\n$/)
     assert.equal(await converse(server.port, ['llen list', 'dbsize']), [':1', ':1'])
   })
+
+  test('publishes no part of a short collection that has a refused element', async () => {
+    const [large = ''] = copies(1, 2 << 20)
+    // The last list needs two commands.
+    await begin([
+      ['rpush', 'list', 'a', large],
+      ['hset', 'hash', 'a', '1', 'b', large],
+      ['zadd', 'zset', '1', 'a', '2', large],
+      ['rpush', 'two', ...copies(2, 600_000), large],
+    ])
+    await converse(server.port, ['rpush list old'])
+    assert.match((await run('--replace')).stdout, /^4 keys +refused\n$/)
+    assert.equal(await converse(server.port, ['lrange list 0 -1', 'dbsize']), ['*1 $3 old', ':1'])
+  })
 }
 
 test('a key that expires while it is read is not copied without its TTL', async () => {

@@ -48,6 +48,13 @@ withBoth('an export does not merge a second database into the first', async (the
   assert.equal([code, ...(await converse(theirs, ['exists other']))], [4, ':0'])
 })
 
+withBoth('short collections are exported, each in one transaction', async (theirs, ours) => {
+  await converse(ours, ['rpush list a b', 'hset hash a 1', 'sadd set a b', 'zadd zset 1 a', 'set text a'])
+  const { code, stdout, stderr } = await runCli(['export', urlOf(theirs), '--from', urlOf(ours)])
+  assert.match(stdout, /^5 keys +copied\n$/, stdout + stderr)
+  assert.equal([code, ...(await converse(theirs, ['lrange list 0 -1']))], [0, '*2 $1 a $1 b'])
+})
+
 withBoth('a stream with a consumer group is refused, and one without is copied', async (theirs, ours) => {
   await converse(theirs, ['xadd plain 1-1 a b', 'xadd jobs 1-1 a b', 'xgroup create jobs g 0'])
   const { code, stdout, stderr } = await runCli(['import', urlOf(theirs), '--to', urlOf(ours)])

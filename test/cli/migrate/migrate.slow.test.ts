@@ -3,9 +3,8 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Line, RespConnection } from '../../../src/cli/migrate/connection.ts'
+import { RespConnection } from '../../../src/cli/migrate/connection.ts'
 import { Draft } from '../../../src/cli/migrate/draft.ts'
-import { scanBySize } from '../../../src/cli/migrate/keys.ts'
 import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { type RedisServer, serveRedis } from '../../../src/server/redis/index.ts'
 import { Client, converse } from '../../server/redis/compatibility/conversation.ts'
@@ -176,22 +175,65 @@ withRedis('a hash is copied although all fields of its first piece expire on the
   const draft = new Draft(connection.ask, Buffer.from('hash'))
   await draft.append([{ command: 'HSET', args: ['gone', '1'], expiryMs: 1 }])
   await draft.append([{ command: 'HSET', args: ['kept', '1'] }])
-  assert.ok(await draft.finish())
+  assert.ok(await draft.finish(false))
   await draft.publish(Number.POSITIVE_INFINITY, false)
   connection.close()
   assert.equal(await converse(copy.port, ['hkeys hash', 'pttl hash']), ['*1 $4 kept', ':-1'])
 })
 
-test('small keys are read together, and a key that is large on either side alone', async () => {
-  const keys = [...'abcdef'].map((name) => Buffer.from(name))
-  const withLarge = (large: string) => async (line: Line) => {
-    if (line[0] === 'SCAN') return [Buffer.from('0'), keys]
-    return String(line[2]) === large ? 8e6 : 100
+withRedis('a run that is killed with many keys in flight leaves only whole keys, and a rerun completes', async () => {
+  const [source, copy] = [await startDebuggable(), await startDebuggable()]
+  const hashes = ["'hset', 'h' .. i, 'a', i, 'b', i", "'hset', 't' .. i, 'a', i", `'pexpire', 't' .. i, ${DAY_MS}`]
+  await repeat(source, 1500, "'set', 's' .. i, i", ...hashes)
+  const sizeOf = async () => Number((await converse(server.port, ['dbsize']))[0]?.slice(1))
+  const run = new Cli(importing(source.port))
+  while ((await sizeOf()) < 1000) await pause(5)
+  await run.kill()
+  // A partial key would differ, and a temporary one would be only in the target.
+  await assertRun(importing(source.port), 0, /^\d+ keys +copied\n\d+ keys +equal\n$/)
+  assert.is(await sizeOf(), 4500)
+  await assertRun([...exporting(copy.port), '--gentle'], 0, /^4500 keys +copied\n$/)
+  assert.is(await ask(copy, 'debug digest'), await ask(source, 'debug digest'))
+  assert.ok(Number(/cmdstat_scan:calls=(\d+)/.exec(await ask(copy, 'info commandstats'))?.[1]) > 30)
+})
+
+withRedis('a key that appears in the target meanwhile is compared, and overwritten only with --replace', async () => {
+  const source = await startRedis()
+  await ask(source, 'mset text new same 1', 'hset short a new', 'hset timed a new', `pexpire timed ${DAY_MS}`)
+  const run = async (flags: readonly string[], code: number, output: RegExp) => {
+    await converse(server.port, ['flushall'])
+    const appear = () => converse(server.port, ['mset text old same 1', 'hset short b old', 'set timed old'])
+    await assertRun([...importing(source.port, await before(server.port, 'NX', appear)), ...flags], code, output)
+    return await converse(server.port, ['get text', 'hkeys short', 'type timed', 'dbsize'])
   }
-  const batches: string[] = []
-  const { signal } = new AbortController()
-  for await (const batch of scanBySize([withLarge('c'), withLarge('f')], signal)) batches.push(batch.join(''))
-  assert.equal(batches, ['ab', 'c', 'de', 'f'])
+  assert.equal(await run([], 1, /^1 keys +equal\n3 keys +differ.*\n$/), ['$3 old', '*1 $1 b', '+string', ':4'])
+  assert.equal(await run(['--replace'], 0, /^1 keys +equal\n3 keys +replaced\n$/), ['$3 new', '*1 $1 a', '+hash', ':4'])
+})
+
+withRedis('a key whose type or length changes after it was measured is copied as it is then', async () => {
+  const [source, copy] = [await startDebuggable(), await startDebuggable()]
+  await ask(source, 'mset grows 1 list 1 gone 1', 'hset text a 1')
+  const change = () => ask(source, `setbit grows ${2 ** 24} 1`, 'del list gone', 'rpush list a', 'set text 1')
+  await assertRun(importing(await before(source.port, 'GET', change)), 0, /^3 keys +copied\n$/)
+  await assertRun(exporting(copy.port), 0, /^3 keys +copied\n$/)
+  assert.is(await ask(copy, 'debug digest'), await ask(source, 'debug digest'))
+})
+
+withRedis('many sparse bitmaps are exported a few at a time', async () => {
+  const copy = await startRedis()
+  await converse(
+    server.port,
+    Array.from({ length: 40 }, (_, i) => `setbit bitmap${i} ${2 ** 23 + i} 1`),
+  )
+  await ask(copy, 'config set slowlog-log-slower-than 0 slowlog-max-len 10000')
+  await assertRun(exporting(copy.port), 0, /^40 keys +copied\n$/)
+  // A copy is in flight at least from its write to the last piece that is read back. The log has the newest first.
+  let [inFlight, most] = [0, 0]
+  for (const [word] of (await ask(copy, 'slowlog get -1')).matchAll(/SETRANGE|1310719/g)) {
+    inFlight += word === 'SETRANGE' ? -1 : 1
+    most = Math.max(most, inFlight)
+  }
+  assert.ok(inFlight === 0 && most > 0 && most <= 8, `${most} at once`)
 })
 
 withRedis('a list that changes between two pieces is reported, and one that is deleted is not copied', async () => {
