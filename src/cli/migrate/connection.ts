@@ -9,6 +9,9 @@ const CONNECT_MS = 5000
 /** A server that owes a reply and is silent for this long counts as failed. */
 const SILENCE_MS = 60_000
 
+/** More is sent at once, because a buffer that grows by doubling takes several times the memory of its commands. */
+const MAX_GATHERED_BYTES = 256 << 10
+
 const [CR, LF] = [0x0d, 0x0a]
 const NEWLINE_BYTES = 2
 
@@ -103,6 +106,7 @@ export class RespConnection {
         if (typeof arg === 'string') this.#writer.text(arg)
         else this.#writer.bytes(arg)
       }
+      if (this.#writer.length > MAX_GATHERED_BYTES) this.#socket.write(this.#writer.take())
     })
 
   get bytesWritten(): number {

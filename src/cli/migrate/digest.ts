@@ -1,5 +1,8 @@
 import { createHash } from 'node:crypto'
-import type { Item } from './pieces.ts'
+import { type Item, sizeOf } from './pieces.ts'
+
+/** A larger piece is hashed at once: it would stay in memory, and a comparison as text would copy it. */
+const MAX_UNHASHED_BYTES = 64 << 10
 
 /** Each server returns the members of a set and the fields of a hash in its own order. */
 const UNORDERED = ['SADD', 'HSET']
@@ -20,6 +23,7 @@ export class Digest {
   add(piece: readonly Item[]): void {
     for (const item of this.#unhashed) this.#hash(item)
     this.#unhashed = piece
+    if (piece.reduce((bytes, { args }) => bytes + sizeOf(args), 0) > MAX_UNHASHED_BYTES) this.add([])
   }
 
   /** Whether both keys have the same items, among those that outlive the second of this time. */

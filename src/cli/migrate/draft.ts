@@ -93,10 +93,12 @@ export class Draft {
     const ttl = hasTtl ? ['PEXPIRE', this.#name, String(ttlMs)] : ['PERSIST', this.#name]
     const rename = [replace ? 'RENAME' : 'RENAMENX', this.#name, key]
     // A failed RENAMENX leaves the temporary key, which by then has lost its own TTL.
-    const lines = [this.#only ?? ttl, rename, ['DEL', this.#name]]
+    const lines = [this.#only ?? ttl, rename, ['PEXPIRE', this.#name, String(DRAFT_TTL_MS)]]
+    this.#exists = true
     const replies = await this.#send([['MULTI'], ...lines, ['EXEC']])
-    this.#exists = false
-    return (replies.at(-1) as Reply[])[1] !== 0
+    const isRenamed = (replies.at(-1) as Reply[])[1] !== 0
+    this.#exists = !isRenamed
+    return isRenamed
   }
 
   /** Deletes the temporary key, unless it was published. */

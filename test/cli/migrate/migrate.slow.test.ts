@@ -181,6 +181,23 @@ withRedis('a hash is copied although all fields of its first piece expire on the
   assert.equal(await converse(copy.port, ['hkeys hash', 'pttl hash']), ['*1 $4 kept', ':-1'])
 })
 
+withRedis('a user who may not delete keys can export collections', async () => {
+  const copy = await startRedis()
+  await ask(copy, 'acl setuser default -del')
+  await converse(server.port, ['hset short a 1', 'hset timed a 1', `pexpire timed ${DAY_MS}`])
+  await assertRun(exporting(copy.port), 0, /^2 keys +copied\n$/)
+  assert.equal(await converse(copy.port, ['pttl short', 'dbsize']), [':-1', ':2'])
+})
+
+test('large commands of one turn are not gathered in one buffer', async () => {
+  const connection = await RespConnection.open(new URL(urlOf(server.port)), {})
+  const reply = connection.ask(['SET', 'large', Buffer.alloc(1 << 20)])
+  const { bytesWritten } = connection
+  await reply
+  connection.close()
+  assert.ok(bytesWritten > 1 << 20)
+})
+
 withRedis('a run that is killed with many keys in flight leaves only whole keys, and a rerun completes', async () => {
   const [source, copy] = [await startDebuggable(), await startDebuggable()]
   const hashes = ["'hset', 'h' .. i, 'a', i, 'b', i", "'hset', 't' .. i, 'a', i", `'pexpire', 't' .. i, ${DAY_MS}`]

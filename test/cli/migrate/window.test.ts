@@ -104,4 +104,12 @@ test('keys of one piece are equal in any order only if they are sets or hashes',
   assert.equal([isEqual('RPUSH', 'cab'), ...others], [false, false, false, false])
 })
 
+test('a digest does not keep a large piece in memory', () => {
+  const [element, one, other] = [Buffer.alloc(1 << 20), new Digest(), new Digest()]
+  one.add([{ command: 'RPUSH', args: [element] }])
+  other.add([{ command: 'RPUSH', args: [Buffer.from(element)] }])
+  element.fill(1)
+  assert.ok(one.equals(other, 0))
+})
+
 test.run()
