@@ -45,7 +45,7 @@ const MAX_COMMAND_KEYS = 1 << 10
 const MAX_COMMAND_WORK = 2 * WORK_PER_MS
 
 /** A key that was written in the last one to two such periods, in ms, will probably be written during a probe too. */
-const HOT_MS = 5
+const HOT_MS = 15
 
 /** The time per turn for queries, including their preparation. */
 const QUERIES_MS = 5
