@@ -30,7 +30,7 @@ spec:
   volumes: [{name: backups, persistentVolumeClaim: {claimName: backups}}]
   containers:
     - name: tools
-      image: registry.example.org/epaxos:0.5.0
+      image: registry.example.org/epaxos:0.6.0
       command: [sleep, infinity]
       workingDir: /opt/epaxos
       env: [{name: EPAXOS_SECRET, valueFrom: {secretKeyRef: {name: epaxos, key: secret}}}]
