@@ -33,7 +33,7 @@ for (const file of given.length > 0 ? given : tracked.map((path) => join(root, p
 if (cited === 0) problems.push('nothing cites protocol.md')
 
 /** The name of a mutant is a `name` property, or the first argument of a function that builds the mutant. */
-const NAME = /(?:name: |\(\s*)'([^']+)'/g
+const NAME = /(?:name: |\(\s*)'([^'\n]+)'/g
 const mutants = tracked
   .filter((path) => path.startsWith('test/mutants/'))
   .flatMap((path) => [...readFileSync(join(root, path), 'utf8').matchAll(NAME)].map(([, name]) => name))

@@ -2,8 +2,12 @@ import type { Mutant } from '../mutant.ts'
 
 const READS = 'core/protocol/reads.ts'
 
+const NODE_READS = 'consensus/node/clients/reads/reads.ts'
+
+const MULTI_KEY_TESTS = { by: 'test', file: 'server/redis/connection/multi-key-reads.slow.test.ts' } as const
+
 const UNCHECKED = {
-  file: 'consensus/node/clients/reads/reads.ts',
+  file: NODE_READS,
   from: 'Math.min(this.#options.core.countUnwritten(reads, orderedSince as Vector), finished)',
   to: 'finished',
 }
@@ -142,7 +146,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a read that arrives after a probe was sent is served by it',
     patches: [
       {
-        file: 'consensus/node/clients/reads/reads.ts',
+        file: NODE_READS,
         from: 'known !== undefined && known.turn === this.#turn && known.lo',
         to: 'known !== undefined && !known.done && known.lo',
       },
@@ -206,12 +210,49 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a read of several keys overlooks their namespaces',
     patches: [
       {
-        file: 'consensus/node/clients/reads/reads.ts',
+        file: NODE_READS,
         from: '#footprint = new FootprintBuilder()',
         to: '#footprint = Object.assign(new FootprintBuilder(), { readNamespace() {} })',
       },
     ],
     detector: { by: 'simulator', variant: 'atomic' },
+  },
+  {
+    name: 'a read of several keys is served from the current state',
+    patches: [
+      UNCHECKED,
+      { file: NODE_READS, from: 'this.#periods.previous).length === 0', to: 'this.#periods.previous).length >= 0' },
+      {
+        file: NODE_READS,
+        from: 'group.ends = this.#ends\n',
+        to: 'if ((group.ends = this.#ends)) upTo = executed.vector\n',
+      },
+    ],
+    detector: MULTI_KEY_TESTS,
+  },
+  {
+    name: 'a read of several keys is lost when the epoch ends',
+    patches: [
+      {
+        file: NODE_READS,
+        from: 'return [...this.#keys.groups].map(',
+        to: 'return [...this.#keys.groups].filter(({ ends }) => ends === null).map(',
+      },
+    ],
+    detector: MULTI_KEY_TESTS,
+  },
+  {
+    name: 'a read of several keys bypasses the log across regions',
+    patches: [
+      { file: NODE_READS, from: 'isOrdered && core.peers.floorMs === 0', to: 'isOrdered' },
+      { file: 'server/redis/commands/data.ts', from: 'needsLog: keys.length > 1', to: 'needsLog: false' },
+    ],
+    detector: MULTI_KEY_TESTS,
+  },
+  {
+    name: 'a read of several keys bypasses the log whatever it costs',
+    patches: [{ file: NODE_READS, from: 'MAX_COMMAND_WORK = 2 * WORK_PER_MS', to: 'MAX_COMMAND_WORK = Infinity' }],
+    detector: MULTI_KEY_TESTS,
   },
   {
     name: 'ordered reads overlook a write of their namespace',
