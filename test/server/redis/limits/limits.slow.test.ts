@@ -166,15 +166,20 @@ test('a client that has half-closed its connection still gets its replies', asyn
   }
 })
 
-test('a pipeline of slow commands yields to the event loop', async () => {
-  const one = client()
-  await one.ask(`mset a ${'ab'.repeat(600)} b ${'ba'.repeat(600)}`)
-  store.longestRun = 0
-  one.write('lcs a b len\r\n'.repeat(100))
-  assert.equal(await one.replies(100), Array(100).fill(':1199'))
-  // Work is estimated, so on any machine a group has room for over 50 of these, and the longest quantum for 12.
-  assert.ok(store.longestRun > 0 && store.longestRun < 30, `${store.longestRun} commands without yielding`)
-})
+for (const [route, first] of [
+  ['may bypass the log', 'get c'],
+  ['follow a write into the log', 'set c 1'],
+]) {
+  test(`a pipeline of slow reads yields to the event loop if they ${route}`, async () => {
+    const one = client()
+    await one.ask(`mset a ${'ab'.repeat(600)} b ${'ba'.repeat(600)}`)
+    store.longestRun = 0
+    one.write(`${first}\r\n${'lcs a b len\r\n'.repeat(100)}`)
+    assert.equal((await one.replies(101)).slice(1), Array(100).fill(':1199'))
+    // Work is estimated, so on any machine a group has room for over 50 of these, and the longest quantum for 12.
+    assert.ok(store.longestRun > 0 && store.longestRun < 30, `${store.longestRun} commands without yielding`)
+  })
+}
 
 test('a pattern that takes long to compare is refused', async () => {
   const one = client()
