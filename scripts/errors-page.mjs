@@ -36,7 +36,8 @@ The exit codes are those of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`m
       read_only: 'Send the write to the cluster that replaces this one, or enable writes with `epaxos resume`.',
       closed: 'Retry on another replica.',
       unreachable: 'Check the URL or the address, and that the replica is running.',
-      no_quorum: 'Start more members of the new membership, or force the change with `--force`.',
+      no_quorum:
+        'Retry if another change has just ended. Otherwise start more members of the new membership, or use `--force`.',
       bad_change: 'Check the change against the output of `epaxos members`.',
       not_found: 'Nothing, if the key may be absent. Otherwise check the path.',
       changed: 'Read the key again, then retry with the new precondition.',
