@@ -122,6 +122,8 @@ export class RedisConnection implements Wire {
   #pendingArgs: Args | null = null
   /** Nothing is processed until a later turn of the event loop. */
   #isYielding = false
+  /** No group is submitted until the replica reports the end of an epoch change. Replies are still written. */
+  #awaitsEpoch = false
   #isWorking = false
   /** The work of the quantum that the scheduler has just granted; 0 if there is none. */
   #quantumWork = 0
@@ -475,7 +477,7 @@ export class RedisConnection implements Wire {
 
   /** Whether the connection waits only for more input. */
   get #isIdle(): boolean {
-    if (this.#isYielding || this.#lacksMemory || this.#account.flow.isWaiting) return false
+    if (this.#isYielding || this.#awaitsEpoch || this.#lacksMemory || this.#account.flow.isWaiting) return false
     return !this.#pipeline.isBusy && !this.#isUnread && this.#unwritten === null
   }
 
@@ -526,6 +528,7 @@ export class RedisConnection implements Wire {
 
   /** Passes the next group to the pipeline. Returns false if there is none, or if it must wait. */
   #submitNext(): boolean {
+    if (this.#awaitsEpoch) return false
     const pipeline = this.#pipeline
     if (!this.#hasInput && pipeline.pending.isEmpty) {
       if (pipeline.first !== undefined) return false
@@ -546,7 +549,12 @@ export class RedisConnection implements Wire {
 
   /** Leaves the input unplanned, so that `PING` and `INFO` wait too. */
   #awaitEpoch(): false {
-    this.#options.port.replica.awaitChange(this.#yield(), this.#account, OUTAGE_SILENCE_MS)
+    this.#awaitsEpoch = true
+    const resume = () => {
+      this.#awaitsEpoch = false
+      this.#advance()
+    }
+    this.#options.port.replica.awaitChange(resume, this.#account, OUTAGE_SILENCE_MS)
     return false
   }
 

@@ -220,6 +220,27 @@ test('the writes of a client that closes while it waits are refused', () =>
     assert.is(await site.redis().call('get', 'k'), null)
   }))
 
+test('a command that waits for the change does not hold back the replies of those before it', () =>
+  withSites(async (cluster) => {
+    const { sites, sleep } = cluster
+    const [site] = sites
+    keepLinksOpen(cluster, 1000)
+    // The writes and the change execute in one turn.
+    const { executor, outages } = site.runner.member
+    executor.waitsForQuorum = true
+    outages.resumeIfConfirmed = () => {}
+    const [connection, counts] = [site.redis(), [] as Promise<Reply>[]]
+    for (; counts.length < 3; await sleep(5)) counts.push(connection.call('incr', 'n'))
+    const keys = connection.call('keys', '*')
+    const change = rollOver(site)
+    await sleep(400)
+    executor.waitsForQuorum = false
+    await change
+    assert.equal(await Promise.race([Promise.all(counts), sleep(10)]), [1, 2, 3])
+    assert.ok(site.runner.isChanging)
+    assert.equal(await keys, ['n'])
+  }))
+
 test('a write that has timed out during the change is not retried', () =>
   withSites(
     async (cluster) => {
