@@ -15,9 +15,11 @@ redis = { url: 'redis://mymaster', sentinels: sentinels, reconnect_attempts: 0 }
 
 FREE = Thread::SizedQueue.new(100)
 
+# With a buffer, threads can repeat or lose a line (findings/ruby-threads-repeat-lines.sh).
+$stdout.sync = true
+
 def say(line)
   $stdout.write("#{line}\n")
-  $stdout.flush
 end
 
 # A pop without a reply may have lost a job. The client repeats it, and reports nothing.
