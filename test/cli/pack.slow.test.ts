@@ -6,6 +6,7 @@ import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { LISTEN_MS } from '../../src/consensus/node/identity/bootstrap-guard.ts'
 import { blocksOf } from '../docs/page.ts'
 import { withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
@@ -32,8 +33,8 @@ function example(): [program: string, output: string] {
   return [blocks[at]?.text as string, blocks[at + 1]?.text as string]
 }
 
-/** A reader who has pasted the example does not wait for longer: about 10 s on a slow machine. */
-const EXAMPLE_MS = references(650)
+/** The first start waits for a fixed time. The rest of the example takes about 60 references. */
+const EXAMPLE_MS = LISTEN_MS + references(200)
 
 const MAX_INSTALLED_BYTES = 50 << 20
 
