@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
@@ -100,6 +101,8 @@ class Subject {
     for (let i = 0; this.member.metrics.checkpoints < count; i++) {
       await this.submit(putCommand(`key ${i % 50}`, 'x'.repeat(100)))
       await this.submit(incrementCommand('n'))
+      // Timers start and pace a checkpoint, so a fast machine would otherwise fill the journal's share before it ends.
+      await sleep(1)
     }
     await until(() => this.#first > 1, 'the journal to be trimmed')
   }
@@ -234,6 +237,7 @@ test('no checkpoint starts while there is no space for it, which is reported onc
   assert.is(subject.logged.filter((line) => line.startsWith('not enough disk space for a checkpoint')).length, 1)
   assert.is(subject.member.metrics.checkpoints, 0)
   free = 1_000_000
+  await until(() => subject.member.metrics.freeBytes === free, 'the member to see that there is space')
   await subject.take(1)
   await subject.member.close()
 })
