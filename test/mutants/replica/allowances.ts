@@ -25,6 +25,11 @@ export const ALLOWANCES: readonly Mutant[] = [
     detector: { by: 'test', file: 'server/redis/limits/limits.slow.test.ts' },
   },
   {
+    name: 'a group of reads that bypasses the log is applied whole, whatever its work',
+    patches: [{ file: 'consensus/node/clients/reads/read-groups.ts', from: ' && this.work < MAX_GROUP_WORK', to: '' }],
+    detector: { by: 'test', file: 'server/redis/limits/limits.slow.test.ts' },
+  },
+  {
     name: "simulated limits: a read draws on the group's allowance",
     patches: [
       {
