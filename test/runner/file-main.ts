@@ -56,14 +56,16 @@ for (const run of queue.slice(1) as SuiteRun[]) {
 
 process.exitCode = failed > 0 ? 1 : 0
 look(FILE_GRACES)
-process.once('beforeExit', () => finish([]))
+// `process.exit` right after heavy work can deadlock with a compiler thread of V8 (nodejs/node#54918).
+process.once('beforeExit', () => report([]))
 
 /** Checks for open handles after the grace period. */
 function look(graces: number): void {
   const overtime = setTimeout(() => {
     const open = process.getActiveResourcesInfo()
-    if (graces > 1 && open.includes('FSReqCallback')) look(graces - 1)
-    else finish(open)
+    if (graces > 1 && open.includes('FSReqCallback')) return look(graces - 1)
+    report(open)
+    process.exit(open.length > 0 ? 1 : undefined)
   }, GRACE_MS)
   overtime.unref()
 }
@@ -72,8 +74,7 @@ function send(event: TestEvent): void {
   writeSync(EVENTS_FD, `${JSON.stringify(event)}\n`)
 }
 
-function finish(open: readonly string[]): void {
+function report(open: readonly string[]): void {
   for (const [name, count] of volumes) send({ kind: 'volume', name, count })
   send({ kind: 'finished', passed, failed, open })
-  process.exit(open.length > 0 ? 1 : undefined)
 }
