@@ -1,5 +1,6 @@
 import * as assert from 'uvu/assert'
-import { requestsOf } from '../../src/consensus/node/base/requests.ts'
+import { type ChangeRequest, requestsOf } from '../../src/consensus/node/base/requests.ts'
+import { CommandError, type EpaxosError } from '../../src/core/base/errors.ts'
 import { loadEngine } from '../../src/core/engine/index.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { DemandTime } from '../../src/testing/cluster/demand-time.ts'
@@ -33,7 +34,7 @@ async function open() {
   network.cut(1, 0)
   await pass(1000)
   const close = () => time.during(Promise.all(hosts.map((one) => one.crash())))
-  return { replica: (id: number) => host(id).replica, pass, restart, close }
+  return { replica: (id: number) => host(id).replica, network, pass, restart, close }
 }
 
 test('truncates its backlog, expires keys, and serves reads and backups at both ends of the link', async () => {
@@ -83,5 +84,61 @@ test('changes its members without losing a notice, and reports a crash or a remo
   assert.equal(events, ['lost 0'])
   await close()
 })
+
+const READ_ONLY: ChangeRequest = { kind: 'writes', isReadOnly: true }
+
+const CHANGES: Readonly<Record<string, ChangeRequest>> = {
+  'an addition': { kind: 'add', address: LEARNER },
+  'the removal of a peer': { kind: 'remove', id: 1 },
+  'its own removal': { kind: 'remove', id: 0 },
+  'a switch to read-only': READ_ONLY,
+}
+
+for (const [name, change] of Object.entries(CHANGES)) {
+  test(`reports success for ${name}, although the peers have left the epoch before the proposer`, async () => {
+    const { replica, network, pass, restart, close } = await open()
+    await restart(3)
+    const changed = replica(0).change(change, true)
+    // The change depends on the latest of these writes, which reach its proposer late.
+    for (let i = 0; i < 100; i++) {
+      replica(1)
+        .put(`${i}`, '')
+        .catch(() => {})
+      await pass(5)
+    }
+    assert.equal([replica(0).members().epoch, replica(2).members().epoch], [0, 1])
+    // A removed member responds only when it knows that a quorum has its state.
+    if (change.kind === 'remove' && change.id === 0) network.healAll()
+    assert.is((await changed).epoch, 1)
+    await close()
+  })
+}
+
+for (const [name, rivals, expected] of [
+  ['the same change', [READ_ONLY], 'done'],
+  ['another change', [{ kind: 'add', address: LEARNER }], 'busy'],
+  ['two changes', [READ_ONLY, { kind: 'writes', isReadOnly: false }], 'unknown'],
+] as const) {
+  test(`a proposer that was cut off while its peers made ${name} reports ${expected}`, async () => {
+    const { replica, network, pass, restart, close } = await open()
+    await restart(3)
+    network.cut(0, 2, 'silent')
+    network.cut(2, 0, 'silent')
+    const outcome = replica(0)
+      .change(READ_ONLY)
+      .then(
+        () => 'done',
+        (error: EpaxosError) => (error instanceof CommandError ? error.outcome : error.code),
+      )
+    for (const [epoch, rival] of rivals.entries()) {
+      // The response would wait for the proposer, whose request would time out meanwhile.
+      void replica(2).change(rival, true)
+      while (replica(2).members().epoch === epoch || replica(2).notReady !== null) await pass(10)
+    }
+    network.healAll()
+    assert.is(await outcome, expected)
+    await close()
+  })
+}
 
 test.run()

@@ -4,6 +4,7 @@ const PROPOSALS = 'consensus/node/clients/writes/proposals.ts'
 const INCARNATIONS = 'consensus/node/identity/incarnations.ts'
 const CLOSING = 'consensus/node/member/epoch-end.ts'
 const RUNNER = 'consensus/node/epochs/epoch-runner.ts'
+const RECONFIGURATION = 'consensus/node/epochs/reconfiguration.ts'
 const ENTERING = 'consensus/node/epochs/enter-epoch.ts'
 
 /** Stories for cases that random runs seldom reach. */
@@ -351,5 +352,17 @@ export const CHANGES: readonly Mutant[] = [
       by: 'story',
       story: 'a returning member follows the others if the member that started the next epoch is gone',
     },
+  },
+  {
+    name: 'a proposer that has followed its peers takes another change for its own',
+    patches: [{ file: RECONFIGURATION, from: '!isSameMembership(node.members, next)', to: 'false' }],
+    detector: { by: 'test', file: 'epochs/cut-link.slow.test.ts' },
+  },
+  {
+    name: 'a proposer that has skipped the epoch of its change reports that it was not applied',
+    patches: [
+      { file: RECONFIGURATION, from: 'epoch !== next.epoch) throw error', to: 'epoch < next.epoch) throw error' },
+    ],
+    detector: { by: 'test', file: 'epochs/cut-link.slow.test.ts' },
   },
 ]

@@ -1,6 +1,12 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { supports } from '../../../core/protocol/cluster-version.ts'
-import { haveSameMembers, type MemberInfo, type Membership, rowOf } from '../../../core/protocol/membership.ts'
+import {
+  haveSameMembers,
+  isSameMembership,
+  type MemberInfo,
+  type Membership,
+  rowOf,
+} from '../../../core/protocol/membership.ts'
 import { type CheckpointAsk, type LogAsk, MessageType } from '../../../core/protocol/messages.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { Claim } from '../../transport/transport.ts'
@@ -200,7 +206,15 @@ export class Reconfiguration {
     const { node } = this.#options
     if (next.epoch !== node.members.epoch + 1) throw superseded()
     const begun = new Promise<void>((resolve) => this.#awaited.push(resolve))
-    await node.requireMember().epochEnd.propose(next)
+    try {
+      await node.requireMember().epochEnd.propose(next)
+    } catch (error) {
+      if (!(error instanceof CommandError)) throw error
+      // If this replica has followed its peers into that epoch, their membership shows which change was applied.
+      await node.beginning.catch(() => {})
+      if (node.members.epoch !== next.epoch) throw error
+      if (!isSameMembership(node.members, next)) throw superseded()
+    }
     await begun
     if (node.members.epoch !== next.epoch && !node.mayLeave) {
       const message = 'the replica was closed before it started the next epoch'
