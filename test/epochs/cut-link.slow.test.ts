@@ -141,4 +141,27 @@ for (const [name, rivals, expected] of [
   })
 }
 
+for (const isCutOff of [false, true]) {
+  const proposer = isCutOff ? 'a proposer that was cut off' : 'a proposer'
+  test(`${proposer} reports busy at once if another change has removed it`, async () => {
+    const { replica, network, pass, close } = await open()
+    if (isCutOff) network.cut(2, 0, 'silent')
+    else network.healAll()
+    network.cut(0, 2, 'silent')
+    let outcome = 'pending'
+    void replica(2).change({ kind: 'remove', id: 0 }, true)
+    replica(0)
+      .change(READ_ONLY)
+      .catch((error: EpaxosError) => {
+        outcome = error.code
+      })
+    while (replica(2).members().epoch === 0) await pass(10)
+    network.healAll()
+    while (replica(0).members().epoch === 0) await pass(10)
+    await pass(100)
+    assert.is(outcome, 'busy')
+    await close()
+  })
+}
+
 test.run()

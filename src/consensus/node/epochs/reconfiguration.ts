@@ -117,9 +117,10 @@ export class Reconfiguration {
     }
   }
 
-  /** Waits for the links of an epoch that has just started, or is about to. */
+  /** Waits for the links of an epoch that has just started, or is about to. A removed replica gets none. */
   #ready(): Promise<void> {
-    return this.#until(() => this.#options.node.notReady === null, READY_MS)
+    const { node } = this.#options
+    return this.#until(() => node.notReady === null || node.role.kind === 'removed', READY_MS)
   }
 
   /** Waits for the condition, for at most `ms`. */
