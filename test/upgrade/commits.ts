@@ -8,7 +8,7 @@ export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '0.3.0': '806dbcc0923e16ef97cf878b7e70d3f49618cf08',
   '0.4.0': '1ca489850685b1d5f1154795045b9d47c0668c61',
   '0.5.0': '5b693b5525e343c8c6e816dcace4ac9261984e04',
-  '0.6.0': '81f4eb6564a6425360513864559535d9f817c6d5',
+  '0.6.0': 'caaeadab6d092d8b925dea19b60bb132d9057844',
 }
 
 /** The releases with a commit whose clusters the working tree can be a member of, oldest first. */
