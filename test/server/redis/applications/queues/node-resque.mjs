@@ -38,11 +38,13 @@ for (let i = 0; i < 10; i++) {
 const stuck = { timeout: 500, stuckWorkerTimeout: 4000, retryStuckJobs: true }
 run((connection) => {
   const scheduler = new Scheduler({ connection, ...stuck }, jobs)
-  // The event `cleanStuckWorker` would miss a retry: it is not emitted if a kill loses the reply to the clean-up.
-  const retry = scheduler.queue.retryAndRemoveFailed.bind(scheduler.queue)
-  scheduler.queue.retryAndRemoveFailed = (failure) => {
-    if (failure.payload.args) say(`again ${failure.payload.args[0]}`)
-    return retry(failure)
+  // The library removes the failure first, so a kill between the two commands would lose the job.
+  scheduler.queue.retryAndRemoveFailed = async (failure) => {
+    const { queue, payload } = failure
+    // The event `cleanStuckWorker` would miss a retry: it is not emitted if a kill loses the reply to the clean-up.
+    if (payload.args) say(`again ${payload.args[0]}`)
+    await scheduler.queue.enqueue(queue, payload.class, payload.args)
+    await scheduler.queue.removeFailed(failure)
   }
   return scheduler
 })
