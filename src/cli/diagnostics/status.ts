@@ -87,9 +87,9 @@ export async function fetchStatus(target: Target): Promise<Status> {
   return jsonOf(target, response) as Status
 }
 
-/** The status of one replica, or the reason why it is unavailable. A replica of version 0.3.0 omits `shards`. */
+/** The status of one replica, or the reason why it is unavailable. */
 export type Report =
-  | (Status & { readonly shards?: readonly string[] })
+  | (Status & { readonly shards: readonly string[] })
   | { readonly id: number; readonly client: string; readonly error: string }
 
 type Column = readonly [title: string, of: (status: Status) => string]
