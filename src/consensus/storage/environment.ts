@@ -41,7 +41,13 @@ const ONE_TRANSACTION_PER_TURN = { txnStartThreshold: Number.MAX_SAFE_INTEGER }
  */
 const CORRUPTION_CODES = new Set([-30796, -30797, -30793, -30794, -30781])
 
-let lmdb: { readonly open: typeof open } | undefined
+/** The export `allDbs` is missing from lmdb's types. */
+interface Lmdb {
+  readonly open: typeof open
+  readonly allDbs: Map<string, unknown>
+}
+
+let lmdb: Lmdb | undefined
 
 /**
  * Loads the package `lmdb` and its native binary. Only a data directory needs them, so no module imports them directly.
@@ -49,7 +55,7 @@ let lmdb: { readonly open: typeof open } | undefined
  */
 export async function loadLmdb(): Promise<void> {
   try {
-    lmdb ??= await import('lmdb')
+    lmdb ??= (await import('lmdb')) as unknown as Lmdb
   } catch (cause) {
     // Without a free descriptor, lmdb cannot list its binaries, and reports that it has none.
     checkDescriptors()
@@ -70,7 +76,7 @@ export function openEnvironment(path: string): RootDatabase<Uint8Array, number> 
   if (lmdb === undefined) throw new Error('lmdb is not loaded')
   checkDescriptors()
   if (!existsSync(join(path, 'lock.mdb'))) tryToMakeFiles(path)
-  return lmdb.open({
+  const environment = lmdb.open<Uint8Array, number>({
     path,
     noSubdir: false,
     mapSize: MAP_BYTES,
@@ -80,6 +86,10 @@ export function openEnvironment(path: string): RootDatabase<Uint8Array, number> 
     eventTurnBatching: false,
     ...ONE_TRANSACTION_PER_TURN,
   })
+  // lmdb lists each environment by its name, also after it is closed, and every checkpoint has a new name. The other
+  // entries may be the application's.
+  for (const [name, listed] of lmdb.allDbs) if (listed === environment) lmdb.allDbs.delete(name)
+  return environment
 }
 
 /**
