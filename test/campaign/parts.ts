@@ -147,7 +147,7 @@ export const PARTS: readonly Part[] = [
   },
   {
     name: 'formats',
-    summary: 'the store in the format of the last release, against the store of that release',
+    summary: 'the store in the format of each release, against the store of that release',
     steps: [tests(['--tiers', 'campaign', 'test/upgrade/commands'])],
   },
   {

@@ -1,12 +1,12 @@
 /**
- * Runs the same commands on the store of each supported release, and on that of the working tree in the format of the
- * release. The calls come from the current command table, so they include what the release does not know.
+ * Runs the same commands on the store of each release, and on that of the working tree in the format of the release.
+ * The calls come from the current command table, so they include what the release does not know.
  */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { callsOf } from '../../bench/meter/cases.ts'
 import { Fixture, typesFor } from '../../bench/meter/fixture.ts'
-import type { ClusterVersion } from '../../src/core/protocol/cluster-version.ts'
+import { type ClusterVersion, RELEASES } from '../../src/core/protocol/cluster-version.ts'
 import { TABLE } from '../../src/server/redis/commands/index.ts'
 import { DEFINITIONS } from '../../src/store/commands/command-table.ts'
 import { sequenceCommand } from '../../src/store/encoding/commands.ts'
@@ -19,15 +19,15 @@ import { freshSeed, Random } from '../support/random.ts'
 import { isAvailable, requiring } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
 import { buildOf } from './builds.ts'
-import { SUPPORTED_RELEASES } from './commits.ts'
-import { LIMIT_CASES, script, WAYS, type Words } from './limit-cases.ts'
+import { RELEASE_COMMITS } from './commits.ts'
+import { LIMIT_CASES, script, WAYS, WITH_RECEIVERS, type Words } from './limit-cases.ts'
 import { ObservedStore, OWN_PARTS, type Parts, partsOf } from './observed-store.ts'
 
 const test = suite('the store of a release and that of the working tree')
 const withGit = requiring(test, 'git')
 
 // A release that fails to build fails this hook. In a test, it would pass for the detection of a mutant.
-if (isAvailable('git')) test.before(() => SUPPORTED_RELEASES.map(({ commit }) => commit).forEach(buildOf))
+if (isAvailable('git')) test.before(() => Object.values(RELEASE_COMMITS).forEach(buildOf))
 
 const seed = freshSeed()
 
@@ -62,9 +62,11 @@ class Pair {
     for (const { store } of [this.#old, this.#own]) store.restore(snapshot)
   }
 
-  compare(commands: Iterable<Uint8Array>): void {
+  /** @param refusal what the working tree must say instead of the footprint of the release */
+  compare(commands: Iterable<Uint8Array>, refusal?: string): void {
     for (const command of commands) {
       const [expected, found] = [this.#old.run(command), this.#own.run(command)]
+      if (refusal !== undefined) expected[0] = refusal
       const at = expected.findIndex((line, index) => line !== found[index])
       if (at >= 0) {
         const shown = JSON.stringify(
@@ -92,16 +94,21 @@ class Pair {
   }
 }
 
-for (const { format, release, commit } of SUPPORTED_RELEASES) {
-  const version = { format, machine: 0 }
+for (const [format, release] of Object.entries(RELEASES)) {
+  const version = { format: Number(format), machine: 0 }
   const agree = (what: string, body: (pair: Pair, random: Random) => void) =>
     withGit(`${release}: ${what}`, async () => {
-      const pair = new Pair(await partsOf(buildOf(commit)), version)
+      const pair = new Pair(await partsOf(buildOf(RELEASE_COMMITS[release] as string)), version)
       body(pair, new Random(seed))
       pair.swapStates()
     })
 
-  for (const [name, commands] of Object.entries(LIMIT_CASES)) agree(name, (pair) => pair.compare(commands()))
+  for (const [name, commands] of Object.entries(LIMIT_CASES)) {
+    // The release accepts such a script, and takes the counts for an argument.
+    const isRefused = name === WITH_RECEIVERS && version.format < 14
+    const refusal = 'refused with bad_command: invalid key-value command: counts of receivers need format 14'
+    agree(name, (pair) => pair.compare(commands(), isRefused ? refusal : undefined))
+  }
 
   agree('every name of a command, and unknown ones', (pair) => {
     const names = TABLE.commands.flatMap(({ name, subcommands }) => [

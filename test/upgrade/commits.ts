@@ -1,4 +1,4 @@
-import { OLDEST_MEMBER_FORMAT, RELEASES } from '../../src/core/protocol/cluster-version.ts'
+import { FORMAT_VERSION, RELEASES } from '../../src/core/protocol/cluster-version.ts'
 
 /** A development build of format 12, which calls itself 0.2.0. Its clusters migrate through a backup. */
 export const BEFORE_RELEASES = 'ca4a4b82007418acb36a02fd3ca5b1e67273a822'
@@ -11,7 +11,7 @@ export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '0.6.0': 'caaeadab6d092d8b925dea19b60bb132d9057844',
 }
 
-/** The releases with a commit whose clusters the working tree can be a member of, oldest first. */
+/** The releases with a commit whose binaries the working tree accepts as peers, oldest first. */
 export const SUPPORTED_RELEASES = Object.entries(RELEASES)
   .map(([format, release]) => ({ format: Number(format), release, commit: RELEASE_COMMITS[release] as string }))
-  .filter(({ format, commit }) => format >= OLDEST_MEMBER_FORMAT && commit !== undefined)
+  .filter(({ format, commit }) => format >= FORMAT_VERSION - 1 && commit !== undefined)

@@ -25,16 +25,21 @@ const EXEMPT = new RegExp(
     // These are texts of the help, and errors of the builders.
     '^(ttls.ts ONLY_IF|strings.ts TTL|commands.ts NO_(CONDITION|OPERATION))$',
     // These are deleted, and the code has the same effect without them.
-    '^Format.(hasPagedStrings|clampsBitPosRange|scansByScore|countsReceivers|hasTaggedCursors|hasSetIfNotEqual)$',
+    '^bit-fields.ts TOO_LONG$',
     // These are pinned in another way: as the fields of each format, and by the digest of Lua.
-    '^(format|lua-wasm|prelude).ts |^Format.redisVersion$',
+    '^(format|lua-wasm|prelude).ts ',
   ].join('|'),
 )
 
 /** The current name of each constant that a frozen format has pinned under another one. */
 const RENAMED: Readonly<Record<string, string>> = {
-  'Format.maxKeyBytes': 'commands.ts MAX_KEY_BYTES',
-  'Format.maxStringBytes': 'commands.ts MAX_STRING_BYTES',
+  'commands.ts MAX_KEY_BYTES': 'Format.maxKeyBytes',
+  'commands.ts MAX_STRING_BYTES': 'Format.maxStringBytes',
+  'bit-fields.ts MAX_BYTES': 'Format.maxStringBytes',
+  'introspection.ts FEW.hash': 'members.ts MAX_COMPACT_ENTRIES.hash',
+  'introspection.ts FEW.set': 'members.ts MAX_COMPACT_ENTRIES.set',
+  'introspection.ts FEW.zset': 'members.ts MAX_COMPACT_ENTRIES.zset',
+  'introspection.ts SHORT_BYTES': 'members.ts MAX_COMPACT_BYTES',
 }
 
 test('have the pinned values in each format', async () => {
@@ -49,6 +54,11 @@ test('have the pinned values in each format', async () => {
     let pins = [...fields, ...constants].filter(([name]) => !EXEMPT.test(name) && !(name in RENAMED))
     const current = new Map(pins)
     const frozen = frozenIn('constants', version)
+    if (version.format === 16) {
+      // Its release had none of the fields that differ only among earlier formats. They keep the values of format 15.
+      const before = frozenIn('constants', { ...version, format: 15 })
+      pins = pins.filter(([name, text]) => frozen.has(name) || before.get(name) !== text)
+    }
     for (const [name, text] of frozen) {
       const successor = RENAMED[name]
       if (successor !== undefined) {

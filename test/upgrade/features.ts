@@ -25,10 +25,91 @@ interface Feature {
   readonly effect?: readonly [read: readonly string[], reply: string]
 }
 
+const MIB = 1 << 20
+const LONG_KEY = { since: 14, before: /^-ERR .*\b1024\b/, after: /^OK$/ }
+const LONG_STRING = { since: 14, before: /^-ERR string exceeds maximum allowed size \(1048576 bytes\)/ }
+const SCORED = [...'abcdefgh'].flatMap((member, rank) => [`${rank}`, member])
+
 /** @param id occurs in no other call */
 function featuresOf(id: string): Feature[] {
-  const key = (name: string) => `${name}/${id}`
+  const key = (name: string, bytes = 0) => `${name}/${id}`.padEnd(bytes, '.')
+  const [plain, lasting, longest] = [key('plain', 1025), key('timed', 2049), key('longest', 8192)]
+  const [bit, field] = [key('bit'), key('field')]
+  const [farBit, farField, range] = [key('far bit'), key('far field'), key('range')]
   return [
+    { ...LONG_KEY, command: ['set', plain, id], effect: [['get', plain], id] },
+    { ...LONG_KEY, command: ['set', lasting, id, 'ex', '3600'], effect: [['get', lasting], id] },
+    { ...LONG_KEY, command: ['set', key('brief', 4096), id, 'px', '200'] },
+    { ...LONG_KEY, command: ['hset', longest, 'field', id], after: /^1$/, effect: [['hget', longest, 'field'], id] },
+    // These two only store the string in another form, which shows in the state hash.
+    {
+      since: 14,
+      command: ['setbit', bit, '40000', '1'],
+      before: /^0$/,
+      after: /^0$/,
+      effect: [['bitpos', bit, '1'], '40000'],
+    },
+    {
+      since: 14,
+      command: ['bitfield', field, 'incrby', 'u16', '39992', '777'],
+      before: /^777$/,
+      after: /^777$/,
+      effect: [['bitfield_ro', field, 'get', 'u16', '39992'], '777'],
+    },
+    {
+      ...LONG_STRING,
+      command: ['setbit', farBit, '1000000000', '1'],
+      after: /^0$/,
+      effect: [['bitpos', farBit, '1'], '1000000000'],
+    },
+    {
+      ...LONG_STRING,
+      command: ['bitfield', farField, 'incrby', 'u16', `${8 * MIB - 8}`, '777'],
+      after: /^777$/,
+      effect: [['bitfield_ro', farField, 'get', 'u16', `${8 * MIB - 8}`], '777'],
+    },
+    {
+      ...LONG_STRING,
+      command: ['setrange', range, `${2 * MIB}`, id],
+      after: new RegExp(`^${2 * MIB + id.length}$`),
+      effect: [['getrange', range, `${2 * MIB}`, '-1'], id],
+    },
+    {
+      ...LONG_STRING,
+      setUp: ['setrange', 'full', `${MIB - 1}`, 'x'],
+      command: ['append', 'full', 'y'],
+      after: /^\d{7}$/,
+      effect: [['getrange', 'full', `${MIB - 1}`, `${MIB}`], 'xy'],
+    },
+    {
+      since: 14,
+      setUp: ['set', 'letter', 'a'],
+      command: ['bitpos', 'letter', '1', '-1', '-2'],
+      before: /^-1$/,
+      after: /^1$/,
+    },
+    {
+      since: 14,
+      setUp: ['zadd', 'scored', ...SCORED],
+      command: ['zscan', 'scored', '0', 'count', '1'],
+      before: /^[1-9]\d*,[a-h],\d$/,
+      after: /^0,a,0,b,1,c,2,d,3,e,4,f,5,g,6,h,7$/,
+    },
+    {
+      since: 15,
+      setUp: ['set', key('lock'), id],
+      command: ['delex', key('lock'), 'ifeq', id],
+      before: /^-ERR unknown .*command/i,
+      after: /^1$/,
+      effect: [['exists', key('lock')], '0'],
+    },
+    {
+      since: 15,
+      command: ['set', key('unequal'), id, 'ifne', 'other'],
+      before: /^-ERR syntax error/,
+      after: /^OK$/,
+      effect: [['get', key('unequal')], id],
+    },
     // A time with microseconds can be a whole millisecond by chance, but it never equals the one before it.
     {
       since: 16,
@@ -41,9 +122,13 @@ function featuresOf(id: string): Feature[] {
   ]
 }
 
-/** The script stores what it gets, so that a replica which gets something else ends with another state hash. */
+/** Both scripts store what they get, so that a replica which gets something else ends with another state hash. */
 const STORING = `
   local reply = redis.pcall(unpack(ARGV))
+  redis.call('set', KEYS[1], cjson.encode(reply))
+  return reply`
+const PUBLISHING = `
+  local reply = { redis.call('publish', KEYS[2], ARGV[1]), unpack(ARGV) }
   redis.call('set', KEYS[1], cjson.encode(reply))
   return reply`
 
@@ -70,7 +155,7 @@ export class Features {
    * @param id occurs in no other call
    */
   async tryAll(connect: () => Connection, id: string): Promise<void> {
-    const redis = connect()
+    const [redis, subscriber] = [connect(), connect()]
     const direct = featuresOf(id)
       .filter(({ scripts }) => scripts === undefined)
       .map((feature) => this.#try(feature, redis, feature.command))
@@ -78,8 +163,9 @@ export class Features {
       const keys = [`reply/${id}/${i}`, ...feature.command.slice(1, 2)]
       return this.#try(feature, redis, ['eval', STORING, `${keys.length}`, ...keys, ...feature.command])
     })
-    const outcomes = await Promise.allSettled([...direct, ...scripted])
+    const outcomes = await Promise.allSettled([...direct, ...scripted, this.#publish(redis, subscriber, id)])
     redis.disconnect()
+    subscriber.disconnect()
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
   }
 
@@ -96,6 +182,17 @@ export class Features {
     const reply = String(await Promise.all(Array.from({ length: feature.scripts ?? 1 }, () => replyTo(redis, words))))
     this.#compare(feature, min, reply)
     if (feature.effect !== undefined && feature.after.test(reply)) this.#effects.push(feature.effect)
+  }
+
+  async #publish(redis: Connection, subscriber: Connection, id: string): Promise<void> {
+    const [min] = this.formats
+    const channel = `channel/${id}`
+    await subscriber.call('subscribe', channel)
+    const reply = await replyTo(redis, ['eval', PUBLISHING, '2', `reply/${id}`, channel, 'first', 'second'])
+    // The count is only known if the subscriber has stayed connected.
+    await subscriber.call('ping')
+    const feature = { since: 14, command: ['publish', channel], before: /^0,first,second$/, after: /^1,first,second$/ }
+    this.#compare(feature, min, reply)
   }
 
   /** @param min the lowest format that the cluster may have had when the command was sent */

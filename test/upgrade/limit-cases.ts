@@ -240,6 +240,9 @@ function* sortedScans(): Iterable<Words> {
   }
 }
 
+/** The scripts of this case carry counts of receivers, which format 13 does not know. */
+export const WITH_RECEIVERS = 'receivers'
+
 function* receivers(): Iterable<Uint8Array> {
   const keys = ['a', 'bb']
   const counts = countReceivers(keys.map(bytesOf), (kind, { length }) => (kind === 'channels' ? length : 0))
@@ -275,7 +278,7 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   ...inEachWay('field TTLs of long keys', timersOfLongKeys),
   'long keys, in opcodes and JSON commands': longKeysOfOpcodes,
   'long keys, in KEYS': longKeysOfScripts,
-  receivers,
+  [WITH_RECEIVERS]: receivers,
   'TIME in scripts': storedTimes,
   ...inEachWay('BITPOS', bitRanges),
   ...inEachWay('ZSCAN', sortedScans),

@@ -14,11 +14,11 @@ export const NEXT: readonly Patch[] = [
     to: `export const FORMAT_VERSION = ${NEXT_FORMAT}\nexport const present = { isNext: false }\n`,
   },
   // The store reads its differences from its `Format`. The footprint builder has none, so it gets a global flag.
-  { file: 'store/base/format.ts', from: '  return {', to: `  return { isNext: number >= ${NEXT_FORMAT},` },
+  { file: 'store/base/format.ts', from: '  return {\n', to: `  return {\n    isNext: number >= ${NEXT_FORMAT},\n` },
   {
     file: 'store/key-value/machine.ts',
-    from: '        calls.use(machine)\n',
-    to: '        calls.use(machine)\n        present.isNext = this.format.isNext\n',
+    from: '        calls.use(this.format, machine)\n',
+    to: '        calls.use(this.format, machine)\n        present.isNext = this.format.isNext\n',
   },
   {
     file: 'store/key-value/machine.ts',

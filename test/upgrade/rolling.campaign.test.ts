@@ -1,24 +1,17 @@
 import { rmSync } from 'node:fs'
-import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Watch } from '../../src/client/index.ts'
-import { DataDirectory } from '../../src/consensus/storage/directory.ts'
-import { encodeRecords } from '../../src/core/codec/core.ts'
-import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT, OWN_CLUSTER_VERSION } from '../../src/core/protocol/cluster-version.ts'
-import { RecordType } from '../../src/core/protocol/records.ts'
-import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { Clients } from '../chaos/clients.ts'
 import { RedisClient } from '../chaos/redis-client.ts'
 import { CONVERGE_MS, judge } from '../chaos/round.ts'
 import { LiveCluster, until } from '../live/cluster.ts'
 import type { RELEASES } from '../live/functions/bank.ts'
-import { Cli, runCli, withFolder } from '../support/cli.ts'
+import { runCli } from '../support/cli.ts'
 import { SeenCounters } from '../support/clusters/seen-counters.ts'
 import { copyWith } from '../support/patches.ts'
-import { freePorts } from '../support/ports.ts'
 import { programLine } from '../support/program.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { assertWithin, timeoutFor } from '../support/time-limits.ts'
@@ -43,8 +36,6 @@ const LONGEST_MS = Number(process.env.EPAXOS_UPGRADE_MS ?? 5000)
 
 /** Stores the reply to a command that only the next format has, or its error. */
 const STORING = "return redis.call('set', KEYS[1], cjson.encode(redis.pcall('attach', KEYS[1], 'a')))"
-
-const CONSTANTS = 'core/protocol/cluster-version.ts'
 
 /**
  * A client that increments over HTTP, failing over if a replica does not respond, and a client that watches the count.
@@ -223,44 +214,5 @@ test('a rolling upgrade of a jsonMachine fails no call of a function that uses a
     }
   })
 })
-
-test('a binary that is two formats ahead names the version to run first', () =>
-  withFolder(async (data) => {
-    const { kind: machineKind } = new KeyValueMachine()
-    const owner = { cluster: 'local', id: 0, replicas: 1, formatVersion: FORMAT_VERSION, machineKind }
-    await (await DataDirectory.open(join(data, 'old'), owner)).close()
-    // The members have persisted the next format, but the cluster has not been upgraded to it.
-    const between = await DataDirectory.open(join(data, 'between'), owner)
-    const journal = await between.openJournal()
-    journal.append(
-      encodeRecords([{ type: RecordType.start, number: 1, nonce: new Uint8Array(16) }], OWN_CLUSTER_VERSION),
-    )
-    await journal.close()
-    await between.raiseVersion({ ...OWN_CLUSTER_VERSION, format: NEXT_FORMAT })
-    await between.close()
-    const ahead = copyWith([
-      { file: CONSTANTS, from: `FORMAT_VERSION = ${FORMAT_VERSION}\n`, to: `FORMAT_VERSION = ${NEXT_FORMAT + 1}\n` },
-      { file: CONSTANTS, from: `MEMBER_FORMAT = ${OLDEST_MEMBER_FORMAT}\n`, to: `MEMBER_FORMAT = ${NEXT_FORMAT}\n` },
-      {
-        file: CONSTANTS,
-        from: 'Record<number, string>> = {',
-        // Only a released format has a rolling upgrade, and the present one may not be released yet.
-        to: `Record<number, string>> = { ...{ ${FORMAT_VERSION}: 'THIS' }, ${NEXT_FORMAT}: 'NEXT',`,
-      },
-    ])
-    try {
-      const program = await programOf(ahead)
-      for (const name of ['old', 'between']) {
-        const [peer, client] = await freePorts(2)
-        const place = ['--peers', `127.0.0.1:${peer}`, '--client', `127.0.0.1:${client}`]
-        const line = ['replica', '--id', '0', ...place, '--data', join(data, name)]
-        const { code, stderr } = await new Cli(line, {}, program).exited()
-        assert.is(code, 3, stderr)
-        assert.match(stderr, /run version NEXT first, then epaxos upgrade/)
-      }
-    } finally {
-      rmSync(ahead, { recursive: true, force: true })
-    }
-  }))
 
 test.run()

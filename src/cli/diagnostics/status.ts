@@ -80,17 +80,18 @@ async function fetchAllStatuses(target: Target): Promise<Report[]> {
 }
 
 /** Rejects with a `CommandError` if the replica does not respond. */
-export async function fetchStatus(target: Target): Promise<Status> {
+export async function fetchStatus(target: Target): Promise<ServedStatus> {
   const response = await ask(target, 'GET', '/status')
   const { status, message } = response
   if (status !== 200) throw new CommandError('not_ready', 'refused', `${target.url}: ${message}`)
-  return jsonOf(target, response) as Status
+  return jsonOf(target, response) as ServedStatus
 }
 
+/** The response to `GET /status`. */
+type ServedStatus = Status & { readonly shards: readonly string[] }
+
 /** The status of one replica, or the reason why it is unavailable. */
-export type Report =
-  | (Status & { readonly shards: readonly string[] })
-  | { readonly id: number; readonly client: string; readonly error: string }
+export type Report = ServedStatus | { readonly id: number; readonly client: string; readonly error: string }
 
 type Column = readonly [title: string, of: (status: Status) => string]
 
@@ -100,7 +101,7 @@ const MIN_CLIENT_COLUMNS = 10
 
 /** Formats one line per replica, followed by errors and warnings. */
 function statusTable(reports: readonly Report[]): string {
-  const known = reports.filter((report): report is Status => !('error' in report))
+  const known = reports.filter((report): report is ServedStatus => !('error' in report))
   const columns: Column[] = [
     ['version', ({ version }) => version],
     ['format', ({ format }) => String(format)],

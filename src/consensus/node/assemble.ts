@@ -96,7 +96,6 @@ async function openParts<Made>(
     const newest = newestEpochStart(disk.checkpoints)
     const { owner, initialVersion } = disk.directory
     const self = disk.isNew ? asked : selfByDirectory(resolved, owner, newest, initialVersion)
-    if (self.members !== null) disk.directory.assertReads(self.members.clusterVersion)
     if (self.differs)
       logger.info(logFieldsOf(self), 'ignoring id, peers and join options that differ from the data directory')
     assertSecretIfExposed(self.address, secret)

@@ -17,7 +17,6 @@ export interface Disk {
     | 'owner'
     | 'initialVersion'
     | 'requiredVersion'
-    | 'assertReads'
     | 'setOwner'
     | 'raiseVersion'
     | 'close'

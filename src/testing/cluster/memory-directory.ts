@@ -78,7 +78,6 @@ function directoryOf(path: string, identity: { owner: IdentityFile }): Disk['dir
       identity.owner = { ...identity.owner, ...versionsOf(needed), level: this.initialVersion }
     },
     // The format, the id and the addresses are the same at every start.
-    assertReads() {},
     async setOwner() {},
     async close() {},
   }

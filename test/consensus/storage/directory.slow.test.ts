@@ -109,7 +109,6 @@ directories('a directory of an older format is refused, and left unchanged', () 
     for (const [format, remedy] of [
       [11, /has format 11, but this binary reads 12 or later/],
       [12, /has format 12, but the oldest supported is \d+: migrate through a final backup/],
-      [14, /has format 14, but the oldest supported is \d+: run version \d\S+ first/],
     ] as const) {
       const older = (await readFile(file, 'utf8')).replace(/("formatVersion": )\d+/, `$1${format}`)
       await writeFile(file, older)

@@ -18,14 +18,12 @@ import {
   welcomeIsProved,
   welcomeText,
 } from '../../../src/consensus/transport/handshake.ts'
-import { refusalOfDialled } from '../../../src/consensus/transport/handshake-rules.ts'
 import { loadUWebSockets } from '../../../src/consensus/transport/server.ts'
 import type { Claim, Identity, Refusal } from '../../../src/consensus/transport/transport.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
 import { EpaxosError } from '../../../src/core/base/errors.ts'
 import { FORMAT_VERSION } from '../../../src/core/codec/primitives/limits.ts'
-import { MIN_CLUSTER_VERSION, OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
-import type { Membership } from '../../../src/core/protocol/membership.ts'
+import { MIN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { MAX_ADDRESS_BYTES } from '../../../src/core/protocol/membership-bytes.ts'
 import { assertSameInFormat } from '../../support/formats/format-digest.ts'
 import { throws } from '../../support/throws.ts'
@@ -161,18 +159,6 @@ test('a learner claims no cluster', () => {
   for (const changes of [{ epoch: 1 }, { clusterId: CLUSTER_ID }, { bootstrapped: true }]) {
     assert.ok(isMalformed(() => readHello(said(changes))))
   }
-})
-
-test('a peer in a dropped format may join or catch up, but no replica follows it', () => {
-  const old = { clusterVersion: MIN_CLUSTER_VERSION, known: OWN_CLUSTER_VERSION }
-  const member = identityOf(0, 3)
-  const inEpoch = (epoch: number) => ({ ...member, members: { ...(member.members as Membership), epoch } })
-  const refusal = (identity: Identity, changes: Partial<Claim>) =>
-    refusalOfDialled(identity, claimOf(1, 3, { ...old, ...changes }), 1)
-  assert.is(refusal(inEpoch(2), { epoch: 0, replicas: 0 }), null)
-  assert.is(refusal(inEpoch(2), { epoch: 1 }), null)
-  for (const epoch of [2, 3]) assert.is(refusal(inEpoch(2), { epoch }), 'version')
-  for (const epoch of [0, 3]) assert.is(refusal({ ...member, id: -1, members: null }, { epoch }), 'version')
 })
 
 test('a hello of another version is distinguished from a corrupt one, whatever else it holds', () => {

@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import { decodeRecords, encodeMessage, encodeRecords } from '../../../src/core/codec/core.ts'
-import { type ClusterVersion, RAW_NODE_VERSION } from '../../../src/core/protocol/cluster-version.ts'
+import type { ClusterVersion } from '../../../src/core/protocol/cluster-version.ts'
 import { INCARNATION_BYTES, initialMembership, membership } from '../../../src/core/protocol/membership.ts'
 import { encodeMembership } from '../../../src/core/protocol/membership-bytes.ts'
 import {
@@ -10,7 +10,6 @@ import {
   assertSameInFormat,
   type Entry,
   type Samples,
-  VERSIONS,
 } from '../../support/formats/format-digest.ts'
 import { Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
@@ -21,9 +20,6 @@ const test = suite('bytes')
 const SCHEMAS = join(import.meta.dirname, '../../../schemas')
 const CLIENT_SCHEMA = 'client.fbs'
 const ROUNDS = 50
-
-/** A `RawNode` keeps its format when members drop it. */
-const CORE_VERSIONS = [RAW_NODE_VERSION, ...VERSIONS]
 
 /** Lists each field and each member of an enum or a union, because samples miss a new field that they leave out. */
 function declarationsIn(file: string): Entry[] {
@@ -61,18 +57,12 @@ test('the schemas have the pinned declarations', () => {
 })
 
 test('peer message bytes are the same in all binaries with this format version', () => {
-  assertSameInFormat(
-    'messages',
-    () => encoded(messageTypes, (random, type) => encodeMessage(message(random, type, 3))),
-    CORE_VERSIONS,
-  )
+  assertSameInFormat('messages', () => encoded(messageTypes, (random, type) => encodeMessage(message(random, type, 3))))
 })
 
 test('journal record bytes are the same in all binaries with this format version', () => {
-  assertSameInFormat(
-    'records',
-    (version) => encoded(recordTypes, (random, type) => encodeRecords([record(random, type, 3)], version)),
-    CORE_VERSIONS,
+  assertSameInFormat('records', (version) =>
+    encoded(recordTypes, (random, type) => encodeRecords([record(random, type, 3)], version)),
   )
 })
 
@@ -94,7 +84,7 @@ test('membership bytes are the same in all binaries with this format version', (
     }
     yield encodeMembership(initialMembership(['a:1', 'b:2'], { clusterVersion: { format, machine: 0 } }))
   }
-  assertSameInFormat('membership', (version) => [['membership', () => samplesAt(version)]], CORE_VERSIONS)
+  assertSameInFormat('membership', (version) => [['membership', () => samplesAt(version)]])
 })
 
 test('client message bytes are the same in all binaries with this client protocol version', () => {

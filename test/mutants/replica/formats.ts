@@ -21,6 +21,22 @@ function unchecked(what: string, ...patches: readonly Patch[]): Mutant {
   return { name: `older format: ${what}`, patches, detector: { by: 'test', file: RELEASE_COMPARISON } }
 }
 
+/** A field of `Format` has its new value in the format before `since` too. */
+function early(field: string, since: number): Mutant {
+  return unchecked(field, {
+    file: 'store/base/format.ts',
+    from: `${field}: number >= ${since}`,
+    to: `${field}: number >= ${since - 1}`,
+  })
+}
+
+/** One place follows the format of the binary. It replaces the last occurrence of `format` in `from`. */
+function ignored(file: string, from: string, format: string, number = FORMAT_VERSION): Patch {
+  const at = from.lastIndexOf(format)
+  const latest = JSON.stringify({ ...LATEST_FORMAT, number })
+  return { file, from, to: `${from.slice(0, at)}${latest}${from.slice(at + format.length)}` }
+}
+
 /** No release has frozen this format. */
 const NEXT_FORMAT = FORMAT_VERSION + 1
 
@@ -33,36 +49,69 @@ export const NEW_COMMAND: Patch = {
   append: {\n`,
 }
 
+const OPERATIONS = 'store/commands/operations.ts'
 const RUNNER = 'server/redis/script-runner.ts'
-
-/** One place has the format of a new command too early. It replaces the last occurrence of `format` in `from`. */
-function ahead(what: string, file: string, from: string, format: string): Mutant {
-  const at = from.lastIndexOf(format)
-  const next = JSON.stringify({ ...LATEST_FORMAT, number: NEXT_FORMAT })
-  return unchecked(what, NEW_COMMAND, {
-    file,
-    from,
-    to: `${from.slice(0, at)}${next}${from.slice(at + format.length)}`,
-  })
-}
+const SCRIPT_CALLS = 'store/scripting/script-calls.ts'
+const JSON_CALLS = 'store/json/json-calls.ts'
+const VALUES = 'store/commands/handler/values.ts'
+const RESULT_BYTES = 'store/key-value/result-bytes.ts'
 
 const OLDER_FORMAT: readonly Mutant[] = [
-  unchecked('the store follows the binary', NEW_COMMAND, {
-    file: 'store/key-value/machine.ts',
-    from: 'keyspace.format = formatOf(format)',
-    to: `keyspace.format = formatOf(${NEXT_FORMAT})`,
+  ...['maxKeyBytes', 'maxStringBytes', 'hasPagedStrings', 'clampsBitPosRange', 'scansByScore', 'countsReceivers'].map(
+    (field) => early(field, 14),
+  ),
+  early('hasTaggedCursors', 15),
+  unchecked('a footprint', ignored('store/key-value/machine.ts', 'keys, this.format)', 'this.format')),
+  unchecked('the key of an item', { file: OPERATIONS, from: 'keyLength > format.maxKeyBytes', to: 'keyLength > 8192' }),
+  unchecked('the footprint of a data command', ignored(OPERATIONS, 'keyEnd, end, format), keys)', 'format')),
+  unchecked('the footprint of a script', ignored(OPERATIONS, 'declaredKeys(script, format)', 'format')),
+  unchecked('the refusal of receivers', { file: OPERATIONS, from: '!format.countsReceivers', to: 'false' }),
+  unchecked('an opcode', ignored(OPERATIONS, '<= keys.format', 'keys.format')),
+  unchecked('a data command', ignored('store/commands/apply.ts', 'item.end, keyspace.format', 'keyspace.format')),
+  unchecked('the first key', {
+    file: 'store/commands/decoding.ts',
+    from: 'keyStart > maxKeyBytes',
+    to: 'keyStart > 8192',
   }),
-  ahead('a footprint', 'store/key-value/machine.ts', 'keys, this.format)', 'this.format'),
-  ahead('the footprint of a data command', 'store/commands/operations.ts', 'keyEnd, end, format), keys)', 'format'),
-  ahead('a data command', 'store/commands/apply.ts', 'item.end, keyspace.format', 'keyspace.format'),
-  ahead('a transaction', 'store/key-value/transaction.ts', 'end, keyspace.format', 'keyspace.format'),
+  unchecked('a later key', { file: 'store/commands/decoding.ts', from: 'from > maxKeyBytes', to: 'from > 8192' }),
+  unchecked('a transaction', ignored('store/key-value/transaction.ts', 'end, keyspace.format', 'keyspace.format')),
+  unchecked('a deletion', ignored('store/key-value/applier.ts', 'end, keyspace.format', 'keyspace.format')),
+  unchecked('the expiries before a command', ignored('store/key-value/expiries.ts', 'start, end, format', 'format')),
+  unchecked('the strings of a transaction', ignored(RESULT_BYTES, 'start, end, keyspace.format', 'keyspace.format')),
+  unchecked('the strings of a data command', ignored(RESULT_BYTES, 'keyEnd, end, keyspace.format', 'keyspace.format')),
+  unchecked('the footprint of a JSON call', ignored(JSON_CALLS, 'this.#format))\n      return', 'this.#format')),
+  unchecked('a JSON call', ignored(JSON_CALLS, 'this.#format))\n      const', 'this.#format')),
+  unchecked('the flags of a script', ignored('store/scripting/script.ts', 'end, keyspace.format', 'keyspace.format')),
+  unchecked('the keys of a call in a script', ignored(SCRIPT_CALLS, 'bound.keys, this.format', 'this.format')),
+  unchecked('the scope of a script', ignored(SCRIPT_CALLS, 'this.#script, this.format', 'this.format')),
+  unchecked('the length of a string', { file: VALUES, from: 'length > format.maxStringBytes', to: 'length > 1 << 29' }),
+  unchecked('the error for a long string', { file: VALUES, from: '{format.maxStringBytes}', to: '{1 << 29}' }),
+  unchecked('pages', { file: VALUES, from: 'keyspace.format.hasPagedStrings', to: 'true' }),
+  unchecked('BITPOS', {
+    file: 'store/commands/strings/bits.ts',
+    from: 'context.keyspace.format.clampsBitPosRange',
+    to: 'true',
+  }),
+  unchecked('ZSCAN', {
+    file: 'store/commands/sorted-sets/sorted-sets.ts',
+    from: 'context.keyspace.format.scansByScore',
+    to: 'true',
+  }),
   unchecked('a new command', NEW_COMMAND, {
     file: 'store/commands/decoding.ts',
     from: 'definition.since > number',
     to: 'false',
   }),
-  ahead('a new command in a script', RUNNER, 'run.calls.format)\n  if (run.script', 'run.calls.format'),
-  ahead('a new command in acl_check_cmd', RUNNER, 'run.calls.format)\n  if (command', 'run.calls.format'),
+  unchecked(
+    'a new command in a script',
+    NEW_COMMAND,
+    ignored(RUNNER, 'run.calls.format)\n  if (run.script', 'run.calls.format', NEXT_FORMAT),
+  ),
+  unchecked(
+    'a new command in acl_check_cmd',
+    NEW_COMMAND,
+    ignored(RUNNER, 'run.calls.format)\n  if (command', 'run.calls.format', NEXT_FORMAT),
+  ),
   unchecked('stampsMicroseconds is set too early', {
     file: 'store/base/format.ts',
     from: 'stampsMicroseconds: number >= 16',

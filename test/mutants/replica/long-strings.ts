@@ -22,4 +22,9 @@ export const LONG_STRINGS: readonly Mutant[] = [
     from: 'wasLarge ? this.#keyspace.undo : null',
     to: "wasLarge && this.type !== 'string' ? this.#keyspace.undo : null",
   }),
+  simulated('the store follows the format of the binary', {
+    file: 'store/key-value/machine.ts',
+    from: 'keyspace.format = formatOf(format)',
+    to: 'keyspace.format = LATEST_FORMAT',
+  }),
 ]

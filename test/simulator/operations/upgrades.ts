@@ -1,6 +1,6 @@
 import {
   type ClusterVersion,
-  OLDEST_MEMBER_FORMAT,
+  MIN_CLUSTER_VERSION,
   OWN_CLUSTER_VERSION,
   supports,
 } from '../../../src/core/protocol/cluster-version.ts'
@@ -34,7 +34,7 @@ export interface Binaries {
 }
 
 export function binariesOf({ upgrades }: Options): Binaries {
-  const earlier = upgrades?.fromOldest ? { format: OLDEST_MEMBER_FORMAT, machine: 0 } : OWN_CLUSTER_VERSION
+  const earlier = upgrades?.fromOldest ? MIN_CLUSTER_VERSION : OWN_CLUSTER_VERSION
   return { earlier, later: { format: earlier.format + 1, machine: 1 } }
 }
 

@@ -24,6 +24,8 @@ export const LONG_STRINGS: Scenario = {
     faults: [crash(2000, 2, 2200), { atMs: 4800, kind: 'blackout', forMs: 100 }],
   }),
   reaches: [
+    'refused: too_large',
+    'errors of an older format',
     'writes of long keys',
     'writes beyond 1 MiB',
     'writes of strings rolled back',

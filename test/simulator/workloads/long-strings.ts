@@ -17,6 +17,10 @@ import { drawTtl } from './locks.ts'
 import { replyOf, script } from './scripts.ts'
 import type { KeyWorkload, Step } from './string-clients.ts'
 
+/** The format that introduced long keys, and strings above 1 MiB. */
+const SINCE = 14
+const TOO_LONG = /^-ERR (a key has at most 1024 bytes|string exceeds maximum allowed size \(1048576 bytes\))/
+
 const SHORT_KEY = '~bitmap'
 
 /** The pages at whose start marks are written: below 4 KiB, above it, above 1 MiB, and near the maximum length. */
@@ -94,22 +98,35 @@ export class LongStrings implements KeyWorkload {
 
   /** @param next returns the step that follows once the mark is written */
   #write(mark: Mark, command: Uint8Array, expected: RegExp, next: () => Step | null): Step {
-    const { counters } = this.#world
+    const { counters, epochs } = this.#world
     const [isLong, isFar] = [mark.key !== SHORT_KEY, mark.at >= MAX_SHORT_BYTES]
     return {
       command,
+      mayBeTooLarge: isLong && this.#mayBeOld,
       refused: () => {
         mark.state = 'absent'
       },
       onResult: (result) => {
         const reply = replyOf(result)
+        if ((isLong || isFar) && this.#mayBeOld && TOO_LONG.test(reply)) {
+          counters.add('errors of an older format')
+          mark.state = 'absent'
+          return null
+        }
         if (!expected.test(reply)) throw new Violation('Strings', `the write of ${shown(mark)} returns ${reply}`)
+        const format = epochs.membersOf(epochs.latest)?.clusterVersion.format ?? 0
+        if ((isLong || isFar) && format < SINCE) throw new Violation('Strings', `format ${format} has ${shown(mark)}`)
         if (isLong) counters.add('writes of long keys')
         if (isFar) counters.add('writes beyond 1 MiB')
         mark.state = 'written'
         return next()
       },
     }
+  }
+
+  /** Whether a replica may still be in an epoch of an older format. */
+  get #mayBeOld(): boolean {
+    return this.#world.initialMembers.clusterVersion.format < SINCE
   }
 
   #rollBack(mark: Mark, isRetried: boolean): Step {
@@ -136,13 +153,14 @@ export class LongStrings implements KeyWorkload {
       setFieldCommand(this.#copy, mark),
       expireCommand(this.#copy, { inMs: drawTtl(random) }),
     ]
-    return { command: sequenceCommand(commands), onResult: () => null }
+    return { command: sequenceCommand(commands), mayBeTooLarge: this.#mayBeOld, onResult: () => null }
   }
 
   /** The condition of `WATCH` must notice a write of a single page. */
   #watch(key: string, random: Random): Step {
     const check = (unchanged: Uint8Array): Step => ({
       command: sequenceCommand([getCommand('~marks')], [{ key, unchanged }]),
+      mayBeTooLarge: this.#mayBeOld,
       onResult: (result) => {
         if (readTransactionResult(result).outcome === ResultOutcome.done)
           throw new Violation('Strings', `a write to the key of ${key.length} bytes has left it unchanged`)
@@ -153,6 +171,7 @@ export class LongStrings implements KeyWorkload {
     return {
       command: statCommand(key),
       isRead: true,
+      mayBeTooLarge: this.#mayBeOld,
       onResult: (result) => {
         const stat = readStat(readResult(result))
         const tag = stat?.tag.slice()
@@ -168,6 +187,7 @@ export class LongStrings implements KeyWorkload {
     return {
       command: readCommand(key, marks),
       isRead: true,
+      mayBeTooLarge: this.#mayBeOld,
       onResult: (result) => {
         checkMarks(marks, replyOf(result))
         return null

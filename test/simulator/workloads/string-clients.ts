@@ -21,6 +21,8 @@ export interface Step {
   readonly command: Uint8Array
   /** The command reads one key, so a quorum may serve it without the log. */
   readonly isRead?: boolean
+  /** The command has a key that a replica may refuse as too large, because its cluster has an older format. */
+  readonly mayBeTooLarge?: boolean
   /** The delay before the client sends the command. */
   readonly afterMs?: number
   /** How long the client waits for a response; {@link TIMEOUT_MS} by default. */
@@ -55,6 +57,7 @@ const LONG_THINK_MS = 60
 const REFUSALS: ReadonlySet<string> = new Set(['not_ready', 'busy', 'disk_full', 'clock', 'read_only', 'closed'])
 
 /** The refusals of a first key, and of any further key, that is too long for the format of the cluster. */
+const KEY_REFUSALS: ReadonlySet<string> = new Set(['too_large', 'bad_command'])
 
 /** Returns one instance of every workload that the clients share. */
 export function allKeyWorkloads(world: World): readonly KeyWorkload[] {
@@ -200,7 +203,7 @@ export class StringClients {
   }
 
   /** Returns the result at an index of the group; null if the command is refused, or if its outcome is unknown. */
-  #resultOf(response: GroupResponse, { refused }: Step, index: number): Uint8Array | null {
+  #resultOf(response: GroupResponse, { refused, mayBeTooLarge }: Step, index: number): Uint8Array | null {
     if (response.outcome === 'done') {
       const reader = new ResultReader(response.results)
       for (let i = 0; i <= index; i++) reader.next()
@@ -211,7 +214,7 @@ export class StringClients {
       return reader.result
     }
     if (response.outcome === 'unknown') return null
-    const isExpected = REFUSALS.has(response.code)
+    const isExpected = REFUSALS.has(response.code) || (mayBeTooLarge === true && KEY_REFUSALS.has(response.code))
     if (!isExpected) throw new Violation('Responses', `${response.code}: ${response.message}`)
     this.#world.counters.add(`refused: ${response.code}`)
     refused?.()

@@ -1,11 +1,6 @@
+import { LATEST_FORMAT } from '../../../src/store/base/format.ts'
 import { type CommandResult, ResultOutcome, readStat } from '../../../src/store/encoding/command-results.ts'
-import {
-  getCommand,
-  incrementCommand,
-  MAX_STRING_BYTES,
-  putCommand,
-  statCommand,
-} from '../../../src/store/encoding/commands.ts'
+import { getCommand, incrementCommand, putCommand, statCommand } from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
 import {
   deleteExpiredCommand,
@@ -181,7 +176,7 @@ export function randomAction(random: Random, nowMs: number): Action {
       }
     },
     () => {
-      const offset = random.chance(0.05) ? MAX_STRING_BYTES : random.below(20)
+      const offset = random.chance(0.05) ? LATEST_FORMAT.maxStringBytes : random.below(20)
       const isAppend = random.chance(0.5)
       return {
         command: isAppend ? appendCommand(key, latin1(value)) : setRangeCommand(key, offset, latin1(value)),
@@ -190,8 +185,8 @@ export function randomAction(random: Random, nowMs: number): Action {
           const old = entry?.value ?? ''
           if (!isAppend && value === '') return reply(`:${old.length}`)
           const at = isAppend ? old.length : offset
-          if (at + value.length > MAX_STRING_BYTES)
-            return reply(`-ERR string exceeds maximum allowed size (${MAX_STRING_BYTES} bytes)`)
+          if (at + value.length > LATEST_FORMAT.maxStringBytes)
+            return reply(`-ERR string exceeds maximum allowed size (${LATEST_FORMAT.maxStringBytes} bytes)`)
           const changed = old.slice(0, at).padEnd(at, '\0') + value + old.slice(at + value.length)
           put(entries, key, changed, entry?.expiresAt ?? 0)
           return reply(`:${changed.length}`)

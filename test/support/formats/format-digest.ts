@@ -35,12 +35,8 @@ export const VERSIONS: readonly ClusterVersion[] = Array.from(
  *
  * @param list the name of the file in test/upgrade/digests
  */
-export function assertSameInFormat(
-  list: string,
-  entriesAt: (version: ClusterVersion) => readonly Entry[],
-  versions = VERSIONS,
-): void {
-  for (const version of versions) assertPinned(list, version, entriesAt(version).map(digested))
+export function assertSameInFormat(list: string, entriesAt: (version: ClusterVersion) => readonly Entry[]): void {
+  for (const version of VERSIONS) assertPinned(list, version, entriesAt(version).map(digested))
 }
 
 /** Makes the same check for the protocol between clients and replicas, whose versions are all frozen. */

@@ -152,7 +152,6 @@ async function readState(
       { clusterVersion: directory.initialVersion },
     )
   const members = newest?.start.members ?? initial()
-  directory.assertReads(members.clusterVersion)
   const id = newest?.id ?? initialId
   const engine = await loadEngine({ replicas: members.quorums.replicas })
   // A replica that was removed has a state, too.

@@ -4,7 +4,6 @@ import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import { decodeFrame } from '../../../../src/core/codec/core.ts'
 import { type Unsealed, unsealed } from '../../../../src/core/codec/frame.ts'
-import { FORMAT_VERSION, RAW_NODE_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import { batchBytes, MessageType } from '../../../../src/core/protocol/messages.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
@@ -12,7 +11,7 @@ import { Random } from '../../../support/random.ts'
 import { some } from '../../../support/volumes.ts'
 import { type PausableCluster, withPausableCluster } from '../pausable-cluster.ts'
 
-/** Each case compares the latest format, which keeps several Asks in flight, with that of a `RawNode`. */
+/** Each case compares format 15, which keeps several Asks in flight, with format 14. */
 const test = suite('a distant member that catches up on lone writes')
 
 const FAR = 2
@@ -135,7 +134,7 @@ const CASES: readonly (readonly [title: string, maxRatio: number, Return])[] = [
 
 for (const [title, maxRatio, how] of [...CASES.slice(0, 1), ...some('distant returns', CASES.slice(1), 1)]) {
   test(`${title}, it takes at most ${maxRatio} times as long as with single Asks`, async () => {
-    const [single, several] = [await measure(RAW_NODE_VERSION.format, how), await measure(FORMAT_VERSION, how)]
+    const [single, several] = [await measure(14, how), await measure(15, how)]
     const figures = JSON.stringify({ single, several })
     assert.ok(several.ms <= maxRatio * single.ms, figures)
     const lostBytes = how.halfway === undefined ? 0 : several.maxFlightBytes

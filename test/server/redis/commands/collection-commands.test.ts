@@ -242,9 +242,4 @@ test('an error names a key as the client wrote it, in any database', () => {
   }
 })
 
-test('ZSCAN returns a small sorted set whole, in the order of its scores', () => {
-  const reply = new LocalClient().say('zadd z 4 a 3 b 2 c 1 d; zscan z 0 count 1')
-  assert.is(reply, '*2 $1 0 *8 $1 d $1 1 $1 c $1 2 $1 b $1 3 $1 a $1 4')
-})
-
 test.run()

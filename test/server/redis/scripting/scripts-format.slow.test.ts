@@ -6,11 +6,12 @@ import { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.
 import type { ClusterVersion } from '../../../../src/core/protocol/cluster-version.ts'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { TABLE } from '../../../../src/server/redis/commands/index.ts'
+import { formatOf } from '../../../../src/store/base/format.ts'
 import { meter } from '../../../../src/store/base/meter.ts'
 import type { SlotRange } from '../../../../src/store/encoding/hash-slots.ts'
 import { scriptCommand, wideScript } from '../../../../src/store/encoding/script-command.ts'
 import { luaWasm } from '../../../../src/store/scripting/lua/generated/lua-wasm.ts'
-import { PRELUDE } from '../../../../src/store/scripting/lua/prelude.ts'
+import { preludeOf } from '../../../../src/store/scripting/lua/prelude.ts'
 import { Programs } from '../../../store/scripting/lua/programs.ts'
 import { ALLOWANCE } from '../../../store/scripting/lua/runs.ts'
 import { assertSameInFormat, type Entry, type Samples } from '../../../support/formats/format-digest.ts'
@@ -46,7 +47,7 @@ test('is the same in all binaries with this format version', () =>
       ...[...subcommands.keys()].map((sub) => [name, sub]),
     ])
     return [
-      ['Lua', () => [luaWasm, PRELUDE]],
+      ['Lua', () => [luaWasm, preludeOf(formatOf(version.format).redisVersion)]],
       entry('random programs', randomPrograms),
       entry('random commands', (random) => Array.from({ length: 3000 }, () => [CALL, randomCommand(random)])),
       entry('in a shard', callsInShard, { first: 300, last: 8191 }),

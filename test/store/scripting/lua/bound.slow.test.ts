@@ -16,7 +16,7 @@ function end(program: string, input?: Input) {
   return ending
 }
 
-const [first, second] = [new Interpreter(), new Interpreter()]
+const [first, second] = [new Interpreter('8.4.0'), new Interpreter('8.4.0')]
 
 const WORK = 5_000_000
 
@@ -93,7 +93,7 @@ test('strings that the host builds count as memory', () => {
 })
 
 test('addresses and charges depend neither on the allowance nor on earlier growth of the memory', () => {
-  const ending = run(new Interpreter(), GROWING, ROOMY)
+  const ending = run(new Interpreter('8.4.0'), GROWING, ROOMY)
   assert.match(ending.reply, 'table: 0x')
   assert.equal(run(first, GROWING, { allowance: { work: ending.work, memory: 24 << 20 } }), ending)
   assert.equal(run(first, GROWING, ROOMY), ending)
@@ -136,7 +136,7 @@ test('a memory that cannot grow is not an error of the script, because other rep
 test('a script is charged the same whether or not it is cached, even if compiling exceeds the allowance', () => {
   const program = `local a = 0 ${'a = a + 1 '.repeat(2000)} return a`
   for (const work of [1e9, 50_000]) {
-    const lua = new Interpreter()
+    const lua = new Interpreter('8.4.0')
     assert.equal(run(lua, program, { allowance: { work } }), run(lua, program, { allowance: { work } }))
   }
 })
@@ -192,7 +192,10 @@ test('random numbers depend on the seed of the run only', () => {
 test('what a script does to its libraries and its memory ends with it', () => {
   run(first, "getmetatable('').__index = nil")
   run(first, 'table.insert(redis, 1) table.insert(_G, 1) math.randomseed(5)')
-  assert.equal(run(first, "return ('x'):rep(3) .. #redis"), run(new Interpreter(), "return ('x'):rep(3) .. #redis"))
+  assert.equal(
+    run(first, "return ('x'):rep(3) .. #redis"),
+    run(new Interpreter('8.4.0'), "return ('x'):rep(3) .. #redis"),
+  )
 })
 
 test('a call of the host that throws ends the script, and the next one runs', () => {

@@ -28,7 +28,7 @@ function shortestTime(lua: Interpreter, program: string, limit: number): number 
 test('any script has the same charges and reply whatever ran before, and takes at most ten times its work', () => {
   const seed = freshSeed()
   const programs = new Programs(new Random(seed))
-  const [first, second] = [new Interpreter(), new Interpreter()]
+  const [first, second] = [new Interpreter('8.4.0'), new Interpreter('8.4.0')]
   let [cutOff, done] = [0, 0]
   for (let at = 0; at < PROGRAMS; at++) {
     const program = programs.next()

@@ -8,7 +8,7 @@ import { type Input, run } from './runs.ts'
 
 const test = suite('the library of scripts')
 
-const lua = new Interpreter()
+const lua = new Interpreter('8.4.0')
 const reply = (program: string, input?: Input) => run(lua, program, input).reply.replaceAll('\r\n', ' ').trim()
 /** Without the place where an error was raised. */
 const error = (program: string, input?: Input) => reply(program, input).replace(/ script: [0-9a-f]{40}, on/, ' at')

@@ -20,7 +20,7 @@ const DEFAULTS = `cjson.encode_sparse_array(false, 2, 10) cjson.encode_number_pr
   cjson.encode_max_depth(1000) cjson.decode_max_depth(1000)
   cjson.encode_invalid_numbers(false) cjson.decode_invalid_numbers(true)`
 
-const lua = new Interpreter()
+const lua = new Interpreter('8.4.0')
 let redis: RealRedis | null = null
 
 test.before(async () => {

@@ -60,7 +60,7 @@ async function record(port: number): Promise<void> {
 
 test('in every function of its libraries, around 2³¹, 2³², 2⁵³ and 2⁶³', async () => {
   if (REAL !== undefined) return record(Number(REAL))
-  const lua = new Interpreter()
+  const lua = new Interpreter('8.4.0')
   const call = ([, text = new Uint8Array(0)]: readonly Uint8Array[]) =>
     Buffer.concat([Buffer.from(`$${text.length}\r\n`), text, Buffer.from('\r\n')])
   const found = expressions.map((expression) => {
