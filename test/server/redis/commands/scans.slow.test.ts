@@ -147,7 +147,7 @@ test('scans through a pool, beside writes and faults, return every key that exis
     const seed = freshSeed()
     const load = new RandomScans(cluster, new Random(seed))
     const clients = Array.from({ length: 12 }, (_, at) => (at < 4 ? load.write() : load.scan()))
-    for (let faults = 0; faults < 30; faults++) await load.harm()
+    for (let faults = 0; faults < (load.scans > 200 ? 30 : 60); faults++) await load.harm()
     load.isOver = true
     await Promise.all(clients)
     assert.equal(load.violations, [], `seed ${seed}`)
