@@ -1,5 +1,5 @@
 /** Real builds of this repository against each other. `EPAXOS_UPGRADES` is a regular expression for the titles. */
-import { createHash } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import { readdirSync, readFileSync, renameSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
@@ -11,7 +11,7 @@ import { copyWith, type Patch } from '../support/patches.ts'
 import { freePorts } from '../support/ports.ts'
 import { requiring } from '../support/requirements.ts'
 import { type Build, buildOf, type Program, programOf, WORKING_TREE } from './builds.ts'
-import { BEFORE_RELEASES, RELEASE_COMMITS, SUPPORTED_RELEASES } from './commits.ts'
+import { BEFORE_RELEASES, RELEASE_COMMITS, RELEASED, SUPPORTED_RELEASES } from './commits.ts'
 import { Features } from './features.ts'
 import { NEXT, NEXT_FORMAT } from './next.ts'
 import { Operator } from './operator.ts'
@@ -114,15 +114,8 @@ async function assertDirectoryRefused(
   assert.equal(contentsOf(data), before)
 }
 
-/**
- * Adds a learner that has run each of these programs in turn on its directory, and waits until it serves a read.
- * Then `body` gets its data directory, after the learner has been stopped, and the member is removed.
- */
-async function addLearner(
-  operator: Operator,
-  programs: readonly Program[],
-  body = async (_data: string) => {},
-): Promise<void> {
+/** Adds a learner that has run each of these programs in turn, waits until it serves a read, and removes it. */
+async function addLearner(operator: Operator, programs: readonly Program[]): Promise<void> {
   const [peer, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
   const data = join(operator.cluster.folder, `learner-${peer.replace(':', '-')}`)
   for (const [at, program] of programs.entries()) {
@@ -141,40 +134,78 @@ async function addLearner(
       await learner.exited()
     }
   }
-  await body(data)
   await operator.run(WORKING_TREE.program, 'members', 'remove', peer)
   await operator.cluster.allReady()
 }
 
-scenario('chain: a cluster of 0.3.0 is refused until 0.5.0 has upgraded it, and then keeps its data', () => {
-  const [first, between] = ['0.3.0', '0.5.0'].map((name) => buildOf(RELEASE_COMMITS[name] as string)) as [Build, Build]
-  const { program } = WORKING_TREE
-  return Operator.use(first, async (operator) => {
-    const { cluster } = operator
-    const assertOld = (data: string) => assertDirectoryRefused(operator, data, program, /format 13, .* 0\.5\.0 first/)
-    await operator.step(() => addLearner(operator, [between.program], assertOld))
-    await operator.stop(ALL)
-    for (const id of ALL) await assertOld(join(cluster.folder, `${id}`))
-    await operator.start(ALL, between.program)
+/** The releases that have no rolling upgrade to the working tree. */
+const DISTANT_RELEASES = RELEASED.filter((release) => !SUPPORTED_RELEASES.includes(release))
 
-    // Replica 2 misses the upgrade, and catches up from members that no longer support its format.
-    await operator.stop([2])
-    await operator.run(between.program, 'upgrade', '--force')
-    for (const id of [0, 1]) {
-      await until(`replica ${id} is upgraded`, async () => (await cluster.status(id)).clusterVersion.format === 15)
-      // A backup takes a checkpoint.
-      await operator.run(between.program, 'backup', join(cluster.folder, `${id}.backup`), '--url', cluster.url(id))
+scenario('chain: one cluster goes through every release, and finalizes each upgrade', () => {
+  const [first, ...later] = RELEASED.map(({ format, commit }) => ({ format, build: buildOf(commit) }))
+  const { format: firstFormat, build: firstBuild } = first as (typeof later)[number]
+  return Operator.use(firstBuild, async (operator) => {
+    const features = new Features(firstFormat)
+    operator.features = features
+    for (const { format, build } of [...later, { format: FORMAT_VERSION, build: WORKING_TREE }]) {
+      await operator.roll(ALL, build.program)
+      await finalize(operator, features, build.program, format)
+      // A backup takes a checkpoint. Without one in the new format, 0.6.0 refuses the directory.
+      for (const id of ALL) {
+        const file = join(operator.cluster.folder, `${randomUUID()}.backup`)
+        await operator.run(build.program, 'backup', file, '--url', operator.cluster.url(id))
+      }
     }
-    await operator.stop([0, 1])
-    for (const id of [0, 1]) operator.launch(id, program)
-    await operator.start([2], between.program)
-    await operator.roll([2], program)
-    await finalize(operator, new Features(15), program, FORMAT_VERSION)
     await operator.finishJobs()
   })
 })
 
-for (const { release: version, commit } of SUPPORTED_RELEASES) {
+for (const { release: version, format, commit } of DISTANT_RELEASES) {
+  scenario(`restart: all members go from ${version} to the working tree, and back; none goes alone`, () => {
+    const [release, { program }] = [buildOf(commit), WORKING_TREE]
+    return Operator.use(release, async (operator) => {
+      const { cluster } = operator
+      const features = new Features(format)
+      operator.features = features
+      const restartAll = async (next: Program) => {
+        await operator.step(() => operator.run(program, 'put', 'key', 'value'))
+        await operator.stop(ALL)
+        await operator.start(ALL, next)
+      }
+
+      await operator.stop([1])
+      operator.launch(1, program)
+      for (const id of ALL) {
+        const isLogged = async () =>
+          cluster.process(id).stderr.includes('stop all members, and start them on the newer')
+        await until(`replica ${id} logs the remedy`, isLogged)
+      }
+      await operator.run(release.program, 'put', 'key', 'without replica 1')
+      assert.not(await cluster.isReady(1))
+      await operator.stop([1])
+      await operator.start([1], release.program)
+
+      await restartAll(program)
+      // The older release then starts from a checkpoint of the working tree.
+      await operator.run(program, 'backup', join(cluster.folder, 'new.backup'))
+      await restartAll(release.program)
+      await restartAll(program)
+      await operator.step(() => addLearner(operator, [release.program, program]))
+
+      // Replica 2 misses the upgrade.
+      await operator.stop([2])
+      features.formats = [format, FORMAT_VERSION]
+      await operator.run(program, 'upgrade', '--force')
+      await operator.start([2], program)
+      await finalize(operator, features, program, FORMAT_VERSION)
+      await Promise.all(ALL.map((id) => cluster.stop(id, 'SIGKILL')))
+      await operator.start(ALL, program)
+      await operator.finishJobs()
+    })
+  })
+}
+
+for (const { release: version, format, commit } of SUPPORTED_RELEASES) {
   scenario(`learners: of ${version} and of the working tree join during a rolling upgrade`, () => {
     const [release, { program }] = [buildOf(commit), WORKING_TREE]
     return Operator.use(release, async (operator) => {
@@ -191,9 +222,11 @@ for (const { release: version, commit } of SUPPORTED_RELEASES) {
     await rollingUpgrade(release, WORKING_TREE.program, FORMAT_VERSION)
   })
 
-  scenario(`rolling: from ${version} to the next format`, () =>
-    withPatched(NEXT, (next) => rollingUpgrade(buildOf(commit), next, NEXT_FORMAT)),
-  )
+  if (format === FORMAT_VERSION) {
+    scenario(`rolling: from ${version} to the next format`, () =>
+      withPatched(NEXT, (next) => rollingUpgrade(buildOf(commit), next, NEXT_FORMAT)),
+    )
+  }
 
   scenario(`control: the upgrade from ${version} fails if a command has another effect in the same format`, () =>
     withPatched([OTHER_DECR], async (changed) => {

@@ -6,7 +6,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { callsOf } from '../../bench/meter/cases.ts'
 import { Fixture, typesFor } from '../../bench/meter/fixture.ts'
-import { type ClusterVersion, RELEASES } from '../../src/core/protocol/cluster-version.ts'
+import type { ClusterVersion } from '../../src/core/protocol/cluster-version.ts'
 import { TABLE } from '../../src/server/redis/commands/index.ts'
 import { DEFINITIONS } from '../../src/store/commands/command-table.ts'
 import { sequenceCommand } from '../../src/store/encoding/commands.ts'
@@ -19,7 +19,7 @@ import { freshSeed, Random } from '../support/random.ts'
 import { isAvailable, requiring } from '../support/requirements.ts'
 import { volume } from '../support/volumes.ts'
 import { buildOf } from './builds.ts'
-import { RELEASE_COMMITS } from './commits.ts'
+import { RELEASED } from './commits.ts'
 import { LIMIT_CASES, script, WAYS, WITH_RECEIVERS, type Words } from './limit-cases.ts'
 import { ObservedStore, OWN_PARTS, type Parts, partsOf } from './observed-store.ts'
 
@@ -27,7 +27,7 @@ const test = suite('the store of a release and that of the working tree')
 const withGit = requiring(test, 'git')
 
 // A release that fails to build fails this hook. In a test, it would pass for the detection of a mutant.
-if (isAvailable('git')) test.before(() => Object.values(RELEASE_COMMITS).forEach(buildOf))
+if (isAvailable('git')) test.before(() => RELEASED.map(({ commit }) => commit).forEach(buildOf))
 
 const seed = freshSeed()
 
@@ -94,11 +94,11 @@ class Pair {
   }
 }
 
-for (const [format, release] of Object.entries(RELEASES)) {
-  const version = { format: Number(format), machine: 0 }
+for (const { format, release, commit } of RELEASED) {
+  const version = { format, machine: 0 }
   const agree = (what: string, body: (pair: Pair, random: Random) => void) =>
     withGit(`${release}: ${what}`, async () => {
-      const pair = new Pair(await partsOf(buildOf(RELEASE_COMMITS[release] as string)), version)
+      const pair = new Pair(await partsOf(buildOf(commit)), version)
       body(pair, new Random(seed))
       pair.swapStates()
     })

@@ -11,7 +11,10 @@ export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '0.6.0': 'caaeadab6d092d8b925dea19b60bb132d9057844',
 }
 
-/** The releases with a commit whose binaries the working tree accepts as peers, oldest first. */
-export const SUPPORTED_RELEASES = Object.entries(RELEASES)
+/** The release that introduced each format, if it has a commit, oldest first. */
+export const RELEASED = Object.entries(RELEASES)
   .map(([format, release]) => ({ format: Number(format), release, commit: RELEASE_COMMITS[release] as string }))
-  .filter(({ format, commit }) => format >= FORMAT_VERSION - 1 && commit !== undefined)
+  .filter(({ commit }) => commit !== undefined)
+
+/** Those whose binaries the working tree accepts as peers. */
+export const SUPPORTED_RELEASES = RELEASED.filter(({ format }) => format >= FORMAT_VERSION - 1)

@@ -4,7 +4,7 @@ import { AGAIN_MS, Backoff, STABLE_MS } from './backoff.ts'
 import { BulkConnection } from './bulk.ts'
 import { type Dialled, dialPeer, FRAME, greet } from './dial.ts'
 import type { Welcome } from './handshake.ts'
-import { describeRefusal } from './handshake-rules.ts'
+import { describeRefusal, whyTooOld } from './handshake-rules.ts'
 import { PING_INTERVAL_MS, peerUrl } from './links.ts'
 import { LOOK_UP_LATE, preferring } from './resolver.ts'
 import { MAX_BACKPRESSURE_BYTES, MAX_FRAME_BYTES, type Refusal, type TransportHandlers } from './transport.ts'
@@ -264,13 +264,13 @@ export class Dialler {
   }
 
   async #onWelcome(link: OutgoingLink, welcome: Welcome, refusal: Refusal | null, challenge: string): Promise<void> {
-    const { as, peer } = this.#options
+    const { as, peer, identity } = this.#options
     try {
       const verdict = refusal ?? (await this.#handlers.admit(peer, welcome, true, as))
       if (verdict === 'again') {
         link.again = true
         this.#end(link)
-      } else if (verdict !== 'yes') throw new Error(describeRefusal(verdict))
+      } else if (verdict !== 'yes') throw new Error(whyTooOld(identity, welcome) || describeRefusal(verdict))
       else if (!link.ended && link.socket.readyState === WebSocket.OPEN) this.#onUp(link, welcome, challenge)
     } catch (error) {
       this.#drop(link, `rejected handshake response from the address of replica ${peer}: ${(error as Error).message}`)

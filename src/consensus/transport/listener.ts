@@ -15,7 +15,7 @@ import {
   refusalText,
   welcomeText,
 } from './handshake.ts'
-import { claimOf, otherCommands, refusalOfDialler } from './handshake-rules.ts'
+import { claimOf, otherCommands, refusalOfDialler, whyTooOld } from './handshake-rules.ts'
 import type { AcceptedSocket, LinkServer, SocketEvents } from './link-server.ts'
 import {
   type Address,
@@ -214,8 +214,9 @@ export class Listener {
 
   /** Unauthenticated peers learn nothing about the state machine. */
   #detailsOf({ challenge }: IncomingLink, refusal: Refusal, hello: Hello | ForeignHello): string {
-    if (refusal !== 'commands' || hello.type === 'foreign') return ''
-    return helloIsProved(hello, challenge, this.#options.secret) ? otherCommands(this.#identity, hello) : ''
+    if (hello.type === 'foreign' || !helloIsProved(hello, challenge, this.#options.secret)) return ''
+    if (refusal === 'version') return whyTooOld(this.#identity, hello)
+    return refusal === 'commands' ? otherCommands(this.#identity, hello) : ''
   }
 
   /**

@@ -2,7 +2,7 @@ import { suite, type Test } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Claim, MAX_FRAME_BYTES, type Refusal } from '../../../src/consensus/transport/transport.ts'
 import type { EpaxosError } from '../../../src/core/base/errors.ts'
-import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
+import { MIN_CLUSTER_VERSION, OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { volume } from '../../support/volumes.ts'
 import { becomeTests, dialTests } from './become.ts'
 import { type Fabric, type Member, type Node, numbered, withFabric, withPair } from './fabric.ts'
@@ -211,6 +211,19 @@ function refusalTests(test: Test, newFabric: () => Promise<Fabric>): void {
     withFabric(newFabric, async (fabric, open) => {
       const a = await open(restored(0, 'a'))
       const b = await open({ identity: identityOf(1, 2, { members: membersIn(1, 2) }) })
+      await fabric.until(() => a.seen.linked.has(1) && b.seen.linked.has(0), 'both links')
+    }))
+
+  /** A member of a cluster of format 13, whose binary supports formats up to this one. */
+  const release = (id: number, format: number) => {
+    const members = { ...membersIn(0, 2), clusterVersion: MIN_CLUSTER_VERSION }
+    return { identity: identityOf(id, 2, { members, known: { format, machine: 0 } }) }
+  }
+  refusal('a binary that is two formats behind is refused', 'version', release(1, 14), release(0, 16))
+
+  test('a binary that is one format behind links, in a cluster of any older format', () =>
+    withFabric(newFabric, async (fabric, open) => {
+      const [a, b] = [await open(release(0, 16)), await open(release(1, 15))]
       await fabric.until(() => a.seen.linked.has(1) && b.seen.linked.has(0), 'both links')
     }))
 
