@@ -4,7 +4,16 @@
  */
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
-import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -21,6 +30,10 @@ const changed = output('git', 'status', '--porcelain')
 if (changed !== '') fail(`commit or remove this first:\n${changed}`)
 if (RELEASES[FORMAT_VERSION] === undefined) {
   fail(`format ${FORMAT_VERSION} is not frozen: add it to RELEASES (docs/internals/formats.md)`)
+}
+for (const stored of ['backup', 'directories.tar.br']) {
+  const file = `test/upgrade/format-${FORMAT_VERSION}.${stored}`
+  if (!existsSync(join(root, file))) fail(`${file} is missing: write it (docs/internals/formats.md)`)
 }
 const notes = notesOf(version)
 // Without flatc, `npm run check` would skip this step.

@@ -53,7 +53,7 @@ const EXEMPT = [
   // These two must spell the rejected words.
   /^(scripts\/terms\.mjs|test\/scripts\/terms\.test\.ts)$/,
   // These are not written by hand, or pin the output of other programs.
-  /^(LICENSE$|bench\/results\/)|\/generated\/|package-lock\.json$|\.(png|backup)$/,
+  /^(LICENSE$|bench\/results\/)|\/generated\/|package-lock\.json$|\.(png|backup|br)$/,
 ]
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')

@@ -17,6 +17,8 @@ export type Program = readonly string[]
 
 /** A built package. */
 export interface Build {
+  /** The directory that contains `dist/`. */
+  readonly folder: string
   readonly program: Program
   /** Imports an entry point by its path below `dist/`. */
   load<Module>(path: string): Promise<Module>
@@ -31,6 +33,7 @@ export const WORKING_TREE = buildIn(ROOT)
 
 function buildIn(folder: string): Build {
   return {
+    folder,
     program: [process.execPath, join(folder, 'dist/cli/main.js')],
     load: (path) => import(pathToFileURL(join(folder, 'dist', path)).href),
     loadSources: (...paths) => importSources(folder, paths),

@@ -38,7 +38,7 @@ function featuresOf(id: string): Feature[] {
   const [farBit, farField, range] = [key('far bit'), key('far field'), key('range')]
   return [
     { ...LONG_KEY, command: ['set', plain, id], effect: [['get', plain], id] },
-    { ...LONG_KEY, command: ['set', lasting, id, 'ex', '3600'], effect: [['get', lasting], id] },
+    { ...LONG_KEY, command: ['set', lasting, id, 'exat', '4102444800'], effect: [['get', lasting], id] },
     { ...LONG_KEY, command: ['set', key('brief', 4096), id, 'px', '200'] },
     { ...LONG_KEY, command: ['hset', longest, 'field', id], after: /^1$/, effect: [['hget', longest, 'field'], id] },
     // These two only store the string in another form, which shows in the state hash.
