@@ -128,10 +128,20 @@ interface Sizes {
 /** With unknown sizes, a full disk is detected only when a write fails. */
 const UNKNOWN: Sizes = { total: Number.MAX_SAFE_INTEGER, free: Number.MAX_SAFE_INTEGER }
 
-/** Interprets the result of `statfs`. Network and FUSE file systems may return zeros or nonsense. */
-export function sizesOf({ blocks, bavail, bsize }: StatsFs): Sizes {
-  const isKnown = blocks * bsize > 0 && bavail <= blocks
-  return isKnown ? { total: blocks * bsize, free: bavail * bsize } : UNKNOWN
+/** The type that `statfs` reports for FUSE, which includes virtiofs, and the usual block size of the disk behind it. */
+const FUSE = 0x6573_5546
+const FUSE_BLOCK_BYTES = 4096
+
+/**
+ * Interprets the result of `statfs`. Network and FUSE file systems may return zeros or nonsense.
+ *
+ * Blocks are counted in units of `frsize`, which Node 20 and 22 do not report. `bsize` is the same, except on FUSE,
+ * where it can be a transfer size of 1 MiB. If the blocks there are really larger than 4 KiB, the sizes are too low.
+ */
+export function sizesOf({ type, blocks, bavail, bsize, frsize }: StatsFs & { readonly frsize?: number }): Sizes {
+  const unit = frsize || (type === FUSE ? Math.min(bsize, FUSE_BLOCK_BYTES) : bsize)
+  const isKnown = blocks * unit > 0 && bavail <= blocks
+  return isKnown ? { total: blocks * unit, free: bavail * unit } : UNKNOWN
 }
 
 /** Throws an `EpaxosError` with code `storage` if `statfs` fails. */

@@ -78,6 +78,28 @@ test('the journal is not taken for replaced where stat and fstat report differen
     })
   }))
 
+const [EXT4, CEPH, VIRTIOFS] = [0xef53, 0x00c3_6400, 0x6573_5546]
+
+for (const [what, reported, unit] of [
+  ['virtiofs', { type: VIRTIOFS, bsize: 1 << 20, frsize: 4096 }, 4096],
+  ['virtiofs, where Node reports no frsize', { type: VIRTIOFS, bsize: 1 << 20 }, 4096],
+  ['FUSE with large blocks', { type: VIRTIOFS, bsize: 1 << 17, frsize: 1 << 17 }, 1 << 17],
+  ['FUSE with small blocks, where Node reports no frsize', { type: VIRTIOFS, bsize: 512 }, 512],
+  ['Ceph, where Node reports no frsize', { type: CEPH, bsize: 4 << 20 }, 4 << 20],
+  ['a disk whose frsize is 0', { type: EXT4, bsize: 4096, frsize: 0 }, 4096],
+] as const) {
+  test(`space is counted in the unit of the file system: ${what}`, () =>
+    replacing(
+      fs.promises,
+      'statfs',
+      async () => ({ ...reported, blocks: 1_000_000, bavail: 1000 }),
+      async () => {
+        const space = await DiskSpace.of('.')
+        assert.equal([space.totalBytes, await space.free()], [1_000_000 * unit, 1000 * unit])
+      },
+    ))
+}
+
 test('a full disk is recognized by its code, whatever its number', () => {
   assert.match(whyNoSpace({ code: 'ENOSPC', errno: -4055 }) ?? '', 'no space')
   for (const other of [{ code: 'EIO', errno: -4070 }, new Error(), null]) assert.is(whyNoSpace(other), null)
