@@ -144,6 +144,7 @@ export function createRunner(parts: ReplicaParts, failed: (error: Error) => void
       checkpoints: disk.checkpoints,
       openInitialState: disk.openInitialState,
       space: disk.space,
+      files: disk.files,
       checkpointLimits: checkpointLimits(options, disk.space),
     }),
     transport: platform.transport(links),

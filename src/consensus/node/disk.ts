@@ -3,6 +3,7 @@ import type { CheckpointStore } from '../storage/checkpoints.ts'
 import type { DataDirectory } from '../storage/directory.ts'
 import type { Journal, JournalKind } from '../storage/journal.ts'
 import { openCheckpoints } from '../storage/lmdb-checkpoints.ts'
+import { RequiredFiles } from '../storage/required-files.ts'
 import { DiskSpace } from '../storage/space.ts'
 import type { OpenInitialState } from './checkpoints/initial-state.ts'
 import type { Space } from './member/space.ts'
@@ -25,6 +26,8 @@ export interface Disk {
   readonly checkpoints: CheckpointStore
   readonly openInitialState: OpenInitialState
   readonly space: Space & { readonly totalBytes: number }
+  /** Absent for a directory in memory. */
+  readonly files?: RequiredFiles
   /** True if the directory has no journal values and no complete checkpoint. */
   readonly isNew: boolean
 }
@@ -37,12 +40,14 @@ export async function openDisk(directory: DataDirectory): Promise<Disk> {
     opened.unshift(journal)
     const checkpoints = await openCheckpoints(directory.checkpointsPath)
     opened.unshift(checkpoints)
-    const space = await DiskSpace.of(directory.path, directory.requiredFiles(journal))
+    const space = await DiskSpace.of(directory.path, () => journal.noSpace)
+    const files = await RequiredFiles.of(directory, journal, checkpoints)
     const isNew = journal.last === 0 && checkpoints.complete.length === 0
     const { initialStatePath } = directory
     // A trimmed journal cannot be replayed on the initial state. If the removal fails, the next start repeats it.
     if (journal.first > 1) await rm(initialStatePath, { recursive: true, force: true }).catch(() => {})
-    return { directory, journal, checkpoints, openInitialState: () => openCheckpoints(initialStatePath), space, isNew }
+    const openInitialState = () => openCheckpoints(initialStatePath)
+    return { directory, journal, checkpoints, openInitialState, space, files, isNew }
   } catch (error) {
     for (const one of opened) await one.close()
     throw error

@@ -269,6 +269,7 @@ export class ReplicaService implements Requests {
     const { memoryLimit } = this.#runner.shared
     const changeWarning = this.#runner.reconfiguration.warning
     const warnings = [...(member === null ? [] : stateWarnings(member)), ...this.security.warnings]
+    warnings.push(...(this.#runner.fileWatch?.warnings ?? []))
     if (isReadOnly) warnings.push(READ_ONLY)
     const runtimeOf = (id: number) => (id === this.id ? RUNTIME : this.#runtimes.get(id))
     warnings.push(...(member?.time.warnings ?? []), ...runtimeWarnings(this.#runner.members, runtimeOf))

@@ -25,8 +25,7 @@ export class FileCheckpoints implements CheckpointStore {
   readonly #where: string
   readonly #opened = new Map<number, Opened>()
   #lastNumber: number
-  /** Checkpoints with lower numbers are no longer needed. */
-  #needed = 0
+  oldestNeeded = 0
   #writer: SealingWriter | null = null
   #receiver: ChunkReceiver | null = null
   /** The last change to the files of the received checkpoint; null if all have ended. */
@@ -65,7 +64,7 @@ export class FileCheckpoints implements CheckpointStore {
 
   settle({ withoutState }: CheckpointHeader): void {
     if (withoutState === true) return
-    this.#needed = this.complete.at(-1) ?? 0
+    this.oldestNeeded = this.complete.at(-1) ?? 0
     this.#removeOld()
   }
 
@@ -174,7 +173,7 @@ export class FileCheckpoints implements CheckpointStore {
 
   /** Removes obsolete checkpoints. One that is being read stays until its readers are closed. */
   #removeOld(): void {
-    for (const number of this.complete.filter((other) => other < this.#needed)) {
+    for (const number of this.complete.filter((other) => other < this.oldestNeeded)) {
       const opened = this.#opened.get(number)
       if ((opened?.readers ?? 0) > 0) continue
       this.#opened.delete(number)

@@ -47,6 +47,8 @@ export interface CheckpointStore {
   latest(): CheckpointReader | null
   /** The numbers of the complete checkpoints, ascending. A crash may have left the previous one behind. */
   readonly complete: readonly number[]
+  /** A start needs no checkpoint before this one, which has state. 0 until there is one: see {@link settle}. */
+  readonly oldestNeeded: number
   /** Like {@link latest}, for a checkpoint of {@link complete}. */
   read(number: number): CheckpointReader
   /**

@@ -31,8 +31,10 @@ const RETRY_MS = 200
  */
 export abstract class DiskJournal implements Journal {
   abstract readonly kind: JournalKind
-  /** The file currently being written. */
-  abstract readonly file: OpenFile
+  /** The files that are open for writing. The first is currently being written. */
+  abstract readonly openFiles: readonly OpenFile[]
+  /** The earlier files that a start reads, in order, each with the number after its last value. */
+  abstract readonly closedFiles: readonly { readonly path: string; readonly next: number }[]
   /** Why the journal is waiting for disk space; null if it is not. */
   noSpace: string | null = null
   /** How many values one write may trim. */
@@ -53,6 +55,8 @@ export abstract class DiskJournal implements Journal {
   #savedCut = 1
   /** The callers that wait until the requested cut point is durable. */
   readonly #cutWaiters: (() => void)[] = []
+  /** Set while the caller of {@link rewriteOpenFiles} waits. */
+  #onRewritten: (() => void) | null = null
   #onDurable: (upTo: number) => void = () => {}
   #onFailed: (error: Error) => void = () => {}
   #closing: Promise<void> | null = null
@@ -65,6 +69,8 @@ export abstract class DiskJournal implements Journal {
   protected abstract values(from: number, to: number): Iterable<Numbered>
   /** The total size of all values before `number`, which must be durable or the first non-durable one. */
   protected abstract offsetOf(number: number): number
+  /** Durably copies the open files to their paths, and continues in the copies. No write is in progress. */
+  protected abstract copyOpenFiles(): Promise<void>
   protected abstract closeFiles(): Promise<void>
 
   /** Called by subclass constructors to resume after the last stored value. */
@@ -117,7 +123,12 @@ export abstract class DiskJournal implements Journal {
     if (number < this.#trimBefore || number > this.last) return null
     const pending = this.#pending[number - this.#durable - 1]
     if (pending !== undefined) return pending.slice()
-    for (const { value } of readable(this.values(number, number + 1))) return value
+    try {
+      for (const { value } of readable(this.values(number, number + 1))) return value
+    } catch (error) {
+      // A deleted file counts as trimmed, so that the replica lives to repair its directory (required-files.ts).
+      if (((error as Error).cause as NodeJS.ErrnoException | undefined)?.code !== 'ENOENT') throw error
+    }
     return null
   }
 
@@ -154,6 +165,17 @@ export abstract class DiskJournal implements Journal {
     if (this.#cutBefore > this.#savedCut) await new Promise<void>((resolve) => this.#cutWaiters.push(resolve))
   }
 
+  /**
+   * Restores the {@link openFiles} after their deletion or replacement, before the next write. Resolves when they are
+   * durable; never if the storage fails. Do not call it again before then.
+   */
+  rewriteOpenFiles(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onRewritten = resolve
+      this.#writeNext()
+    })
+  }
+
   /** See {@link Journal.close}. After a failure it resolves without waiting for values that cannot become durable. */
   close(): Promise<void> {
     this.#closing ??= this.#close()
@@ -178,7 +200,7 @@ export abstract class DiskJournal implements Journal {
   #writeNext(): void {
     const isTrimDue = this.#trimBefore > this.#savedTrim && this.#closing === null
     const isDue = this.#pending.length > 0 || this.#cutBefore > this.#savedCut || isTrimDue
-    if (this.#isWriting || this.#state !== 'open' || !isDue) return
+    if (this.#isWriting || this.#state !== 'open' || (!isDue && this.#onRewritten === null)) return
     this.#isWriting = true
     const values = firstGroup(this.#pending)
     const upTo = this.#durable + values.length
@@ -194,10 +216,22 @@ export abstract class DiskJournal implements Journal {
 
   /** Retries use the same bytes, so a crash during a retry leaves nothing that a single attempt could not. */
   #write(group: JournalGroup): void {
+    if (this.#onRewritten !== null) return void this.#rewriteBefore(group)
     this.write(group, (error) => {
       if (error === null) this.#written(group)
       else this.#refused(error, group)
     })
+  }
+
+  async #rewriteBefore(group: JournalGroup): Promise<void> {
+    try {
+      await this.copyOpenFiles()
+    } catch (error) {
+      return this.#refused(error, group)
+    }
+    this.#onRewritten?.()
+    this.#onRewritten = null
+    this.#write(group)
   }
 
   #written({ values, trim, cut }: JournalGroup): void {
@@ -288,6 +322,8 @@ export class FileJournal extends DiskJournal {
   readonly #segments: Segment[]
   /** The preallocated and opened next segment, or its failure; null if preallocation has not started. */
   #next: Promise<Segment> | null = null
+  /** The next segment, once it is complete. */
+  #prepared: Segment | null = null
   /** How much of the next segment should exist, so that it is complete when the current one is half full. */
   #dueBytes = 0
   /** Whether the data read at startup is known to be durable: see {@link Segment.writeAgain}. */
@@ -342,8 +378,20 @@ export class FileJournal extends DiskJournal {
     return this.#segments.at(-1) as Segment
   }
 
-  get file(): OpenFile {
-    return this.#current.file
+  get #openSegments(): Segment[] {
+    return this.#prepared === null ? [this.#current] : [this.#current, this.#prepared]
+  }
+
+  get openFiles(): OpenFile[] {
+    return this.#openSegments.map(({ file }) => file)
+  }
+
+  get closedFiles(): Segment[] {
+    return this.#segments.slice(0, -1)
+  }
+
+  protected async copyOpenFiles(): Promise<void> {
+    for (const segment of this.#openSegments) await segment.rewrite()
   }
 
   protected get size(): number {
@@ -410,7 +458,7 @@ export class FileJournal extends DiskJournal {
     next.begin(first, offset)
     await this.#current.close()
     this.#segments.push(next)
-    this.#next = null
+    this.#next = this.#prepared = null
     this.#dueBytes = 0
   }
 
@@ -418,7 +466,7 @@ export class FileJournal extends DiskJournal {
     const number = this.#current.number + 1
     const next = Segment.create(this.#directory, number, this.#segmentBytes, this.#isFlushed, () => this.#dueBytes)
     // The result may be awaited much later, so avoid an unhandled rejection.
-    next.catch(() => {})
+    next.then((segment) => (this.#prepared = segment)).catch(() => {})
     return next
   }
 

@@ -72,14 +72,14 @@ export async function syncDirectory(directory: string): Promise<void> {
 /** The prefix of files that {@link writeAtomically} has not finished. */
 export const UNFINISHED = '.unfinished-'
 
-/** Writes a file atomically: after a crash at any point, it holds either all of `text` or its previous contents. */
-export async function writeAtomically(path: string, text: string): Promise<void> {
+/** Writes a file atomically: after a crash at any point, it holds either all of `data` or its previous contents. */
+export async function writeAtomically(path: string, data: string | Uint8Array): Promise<void> {
   const directory = dirname(path)
   const unfinished = join(directory, `${UNFINISHED}${basename(path)}-${randomBytes(6).toString('hex')}`)
   try {
     const handle = await open(unfinished, 'wx', 0o600)
     try {
-      await handle.writeFile(text)
+      await handle.writeFile(data)
       await sync(handle)
     } finally {
       await handle.close()

@@ -1,4 +1,5 @@
 import { statSync } from 'node:fs'
+import { open, rename, rm } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { Database, RootDatabase } from 'lmdb'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -16,7 +17,7 @@ import {
   storageError,
 } from './environment.ts'
 import { DiskJournal, failureOf } from './file-journal.ts'
-import { exists, makeDirectory, syncDirectory } from './files.ts'
+import { exists, makeDirectory, sync, syncDirectory, UNFINISHED } from './files.ts'
 import type { Numbered } from './segment.ts'
 import type { JournalGroup } from './segment-format.ts'
 import { type OpenFile, openFile } from './space.ts'
@@ -56,12 +57,13 @@ interface Stats {
  */
 export class LmdbJournal extends DiskJournal {
   readonly kind = 'lmdb'
-  readonly file: OpenFile
+  openFiles: readonly [OpenFile]
+  readonly closedFiles = []
   /** Removals share the transaction with appends, and must not hurt their latency. */
   protected override readonly trimStep = 256
   readonly #path: string
-  readonly #environment: RootDatabase<Uint8Array, number>
-  readonly #values: Database<Uint8Array, number>
+  #environment: RootDatabase<Uint8Array, number>
+  #values: Database<Uint8Array, number>
   /** The lowest number in the database, or the next one. */
   #first = 1
   /** Values below this number are not replayed. */
@@ -100,11 +102,10 @@ export class LmdbJournal extends DiskJournal {
     this.#path = path
     this.#environment = openEnvironment(path)
     try {
-      const file = join(path, DATA_FILE)
-      this.file = openFile(file, statSync(file, { bigint: true }))
+      this.openFiles = [dataFileIn(path)]
       // LMDB silently creates an empty database if it does not find the name.
       const databases = this.#stats.entryCount
-      this.#values = this.#environment.openDB<Uint8Array, number>('journal', { encoding: 'binary', useVersions: true })
+      this.#values = valuesIn(this.#environment)
       if (databases > 0 && this.#stats.entryCount > databases) {
         throw new EpaxosError(ErrorCode.corrupt, 'the journal is corrupt: its LMDB database name was overwritten')
       }
@@ -171,6 +172,28 @@ export class LmdbJournal extends DiskJournal {
     throw new EpaxosError(ErrorCode.corrupt, `the journal is corrupt: entry ${next} is missing`)
   }
 
+  protected async copyOpenFiles(): Promise<void> {
+    const [path, previous] = [this.#path, this.#environment]
+    const copy = join(path, UNFINISHED + DATA_FILE)
+    try {
+      makeDirectory(copy)
+      prepareSpace(path, this.size / 2)
+      await previous.backup(copy, false)
+      const handle = await open(join(copy, DATA_FILE), 'r+')
+      await sync(handle).finally(() => handle.close())
+      await rename(join(copy, DATA_FILE), join(path, DATA_FILE))
+    } finally {
+      await rm(copy, { recursive: true, force: true })
+    }
+    // The lock file describes the previous data file, which stays readable until the copy is open.
+    await rm(join(path, 'lock.mdb'), { force: true })
+    await syncDirectory(path)
+    this.#environment = openEnvironment(path)
+    this.#values = valuesIn(this.#environment)
+    this.openFiles = [dataFileIn(path)]
+    await previous.close()
+  }
+
   protected async closeFiles(): Promise<void> {
     // Closing the environment unmaps LMDB's memory, so no cursor may outlive it.
     for (const range of this.#scans) range.return(undefined)
@@ -219,7 +242,7 @@ export class LmdbJournal extends DiskJournal {
   async #failed(rejection: unknown, checkSpace: () => void): Promise<EpaxosError> {
     const reason = await reasonOf(rejection)
     try {
-      replaceRefusedMeta(this.file.path)
+      replaceRefusedMeta(this.openFiles[0].path)
     } catch {
       // This write failed too; the disk may still hold the previous page.
     }
@@ -238,4 +261,13 @@ export class LmdbJournal extends DiskJournal {
     this.#readersMs = nowMs + READERS_MS
     this.#environment.readerCheck()
   }
+}
+
+function valuesIn(environment: RootDatabase<Uint8Array, number>): Database<Uint8Array, number> {
+  return environment.openDB<Uint8Array, number>('journal', { encoding: 'binary', useVersions: true })
+}
+
+function dataFileIn(directory: string): OpenFile {
+  const path = join(directory, DATA_FILE)
+  return openFile(path, statSync(path, { bigint: true }))
 }

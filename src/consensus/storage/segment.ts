@@ -13,7 +13,7 @@ import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
-import { sync, syncDirectory, UNFINISHED } from './files.ts'
+import { sync, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
 import {
   decodeSegmentHeader,
   encodeFrame,
@@ -235,6 +235,14 @@ export class Segment implements SegmentHeader {
     keepSpare()
     this.#handle = await open(path, SYNCHRONOUS)
     this.#file = openFile(this.path, await stat(path, { bigint: true }))
+  }
+
+  /** Copies the open file to its path, which may have been deleted or replaced, and continues in the copy. */
+  async rewrite(): Promise<void> {
+    const handle = this.#handle as FileHandle
+    await writeAtomically(this.path, this.#read(0, this.bytes))
+    await this.open(this.#isFlushed)
+    await handle.close()
   }
 
   /**

@@ -1,5 +1,5 @@
-import type { StatsFs } from 'node:fs'
-import { stat, statfs } from 'node:fs/promises'
+import type { BigIntStats, StatsFs } from 'node:fs'
+import { statfs } from 'node:fs/promises'
 import { constants } from 'node:os'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isUnsupported } from './files.ts'
@@ -22,16 +22,8 @@ export interface OpenFile {
   readonly path: string
   /** Device and inode. An inode is guaranteed not to be reused only while the file is open. */
   readonly inode: string
-}
-
-/** The files that must stay in place while a process uses a directory. */
-export interface RequiredFiles {
-  /** The file currently being written. */
-  readonly open: () => OpenFile
-  /** Why the last write ran out of space; null if it did not. */
-  readonly noSpace: () => string | null
-  /** The other paths that the next start needs. */
-  readonly others: readonly string[]
+  /** Its size when it was opened. It never shrinks. */
+  readonly bytes: number
 }
 
 /** LMDB reports the system's number as `code`. On Windows that is ERROR_DISK_FULL. */
@@ -45,21 +37,24 @@ export function whyNoSpace(error: unknown): string | null {
   return [code, -errno].includes(constants.errno.EDQUOT) ? 'the disk quota is exceeded' : null
 }
 
-/** Monitors the free space under a directory, and checks that the directory has not been removed or replaced. */
+/** Monitors the free space under a directory. */
 export class DiskSpace {
   /** The largest size seen so far. A volume can be enlarged, and the size of a pooled one falls as others fill up. */
   totalBytes: number
   readonly #directory: string
-  readonly #required: RequiredFiles | null
+  readonly #noSpace: () => string | null
 
-  /** @throws EpaxosError `storage` if the directory is gone or cannot be reached */
-  static async of(directory: string, required: RequiredFiles | null = null): Promise<DiskSpace> {
-    return new DiskSpace(directory, (await sizes(directory)).total, required)
+  /**
+   * @param noSpace returns why the last write ran out of space; null if it did not
+   * @throws EpaxosError `storage` if the directory is gone or cannot be reached
+   */
+  static async of(directory: string, noSpace: () => string | null = () => null): Promise<DiskSpace> {
+    return new DiskSpace(directory, (await sizes(directory)).total, noSpace)
   }
 
-  private constructor(directory: string, totalBytes: number, required: RequiredFiles | null) {
+  private constructor(directory: string, totalBytes: number, noSpace: () => string | null) {
     this.#directory = directory
-    this.#required = required
+    this.#noSpace = noSpace
     this.totalBytes = totalBytes
   }
 
@@ -71,52 +66,26 @@ export class DiskSpace {
     return Math.min(FULL_BYTES, this.totalBytes / 8)
   }
 
-  /** See {@link RequiredFiles.noSpace}. */
   get noSpace(): string | null {
-    return this.#required?.noSpace() ?? null
+    return this.#noSpace()
   }
 
   /**
    * Returns the bytes that this user can still write. Returns 0 while writes fail for lack of space, because `statfs`
    * does not show every cause, such as quotas. Takes microseconds, in the thread pool.
    *
-   * @throws EpaxosError `storage` if the directory is missing, inaccessible or replaced: writes to the open file would
-   *   then be lost when this process exits
+   * @throws EpaxosError `storage` if the directory is missing or inaccessible
    */
   async free(): Promise<number> {
-    if (this.#required !== null) {
-      await this.#checkFile(this.#required)
-      await Promise.all(this.#required.others.map(inodeOf))
-    }
     const { total, free } = await sizes(this.#directory)
     this.totalBytes = Math.max(this.totalBytes, total)
     return this.noSpace === null ? free : 0
   }
-
-  async #checkFile({ open }: RequiredFiles): Promise<void> {
-    const file = open()
-    try {
-      if ((await inodeOf(file.path)) !== file.inode) {
-        throw lost(`${file.path} is not the file that this replica writes to`)
-      }
-    } catch (error) {
-      // If the journal has moved on to another file, this one may have been removed legitimately.
-      if (open() === file) throw error
-    }
-  }
 }
 
 /** @param stats from `stat`, not from `fstat`: on Windows, some versions of Node report two different devices */
-export function openFile(path: string, { dev, ino }: { readonly dev: bigint; readonly ino: bigint }): OpenFile {
-  return { path, inode: `${dev} ${ino}` }
-}
-
-async function inodeOf(path: string): Promise<string> {
-  try {
-    return openFile(path, await stat(path, { bigint: true })).inode
-  } catch (error) {
-    throw lost((error as Error).message, error)
-  }
+export function openFile(path: string, { dev, ino, size }: BigIntStats): OpenFile {
+  return { path, inode: `${dev} ${ino}`, bytes: Number(size) }
 }
 
 /** The size and the free space of a file system, in bytes. */
@@ -150,10 +119,10 @@ export async function sizes(directory: string): Promise<Sizes> {
     return sizesOf(await statfs(directory))
   } catch (error) {
     if (isUnsupported(error)) return UNKNOWN
-    throw lost((error as Error).message, error)
+    throw inaccessible((error as Error).message, error)
   }
 }
 
-function lost(why: string, cause?: unknown): EpaxosError {
+export function inaccessible(why: string, cause?: unknown): EpaxosError {
   return new EpaxosError(ErrorCode.storage, `the data directory is no longer accessible: ${why}`, { cause })
 }

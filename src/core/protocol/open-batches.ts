@@ -1,4 +1,4 @@
-import { assert } from './assert.ts'
+import { EpaxosError, ErrorCode } from '../base/errors.ts'
 import type { Instance } from './instance.ts'
 import { type Batch, batchBytes } from './messages.ts'
 
@@ -97,6 +97,6 @@ export function isSpilled({ batch, recordedBytes }: Instance): boolean {
 /** Reads the batch of a spilled instance. */
 export function readSpilled(instance: Instance, readBatch: (number: number, index: number) => Batch | null): Batch {
   const batch = readBatch(instance.batchNumber, instance.batchIndex)
-  assert(batch !== null, 'the journal retains a batch until it has executed', instance)
+  if (batch === null) throw new EpaxosError(ErrorCode.corrupt, `the journal has lost the batch of instance ${instance}`)
   return batch
 }

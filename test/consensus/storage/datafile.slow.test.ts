@@ -35,8 +35,8 @@ function withDataFile(last: number, body: (path: string, file: Buffer) => Promis
     }
     await journal.close()
     // This extends a file that lacks free pages at its end.
-    checkDataFile('journal', journal.file.path)
-    await body(journal.file.path, fs.readFileSync(journal.file.path))
+    checkDataFile('journal', journal.openFiles[0].path)
+    await body(journal.openFiles[0].path, fs.readFileSync(journal.openFiles[0].path))
   })
 }
 

@@ -94,7 +94,7 @@ test('the LMDB journal does not reuse the blocks that a failed transaction has a
     const journal = await LmdbJournal.open(directory)
     journal.append(LARGE)
     await journal.close()
-    await assertDropsFailedPages(journal.file.path, async () => {
+    await assertDropsFailedPages(journal.openFiles[0]?.path as string, async () => {
       const again = await LmdbJournal.open(directory)
       assert.equal(again.read(1), LARGE)
       await again.close()

@@ -4,8 +4,8 @@ import { constants } from 'node:os'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { closeDisk, openDisk } from '../../../src/consensus/node/disk.ts'
 import { DataDirectory } from '../../../src/consensus/storage/directory.ts'
-import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
 import { DirectoryLock, isLocked } from '../../../src/consensus/storage/lock.ts'
 import { DiskSpace, whyNoSpace } from '../../../src/consensus/storage/space.ts'
 import { descriptorLimit } from '../../../src/consensus/system/limits.ts'
@@ -72,9 +72,8 @@ test('the journal is not taken for replaced where stat and fstat report differen
       return { ...(await stat.call(this, { bigint: true })), dev: -1n }
     }
     await replacing(Object.getPrototypeOf(handle), 'stat', otherDevice, async () => {
-      const journal = await FileJournal.open(join(folder, 'journal'), { segmentBytes: 65_536 })
-      const space = await DiskSpace.of(folder, { open: () => journal.file, noSpace: () => null, others: [] })
-      assert.ok((await space.free().finally(() => journal.close())) > 0)
+      const disk = await openDisk(await DataDirectory.open(join(folder, 'data'), owner))
+      assert.equal(await disk.files?.missing().finally(() => closeDisk(disk)), [])
     })
   }))
 

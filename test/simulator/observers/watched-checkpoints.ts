@@ -44,6 +44,10 @@ export class WatchedCheckpoints implements CheckpointStore {
     return this.#inner.complete
   }
 
+  get oldestNeeded(): number {
+    return this.#inner.oldestNeeded
+  }
+
   latest(): CheckpointReader | null {
     return this.#inner.latest()
   }

@@ -140,6 +140,8 @@ export class Checkpointer implements TurnPart {
   #noSpaceReportMs = 0
   /** A checkpoint may be due or is in progress, so turns must call this part. */
   hasWork = true
+  /** See {@link repair}. */
+  isRepairing = false
   /** All records have been appended to the journal in this turn. */
   #flushed = false
   #taken = 0
@@ -211,6 +213,17 @@ export class Checkpointer implements TurnPart {
   /** Like {@link take}, but at a consistent cut of the cluster (backup-barrier.ts). Also rejects with `not_ready`. */
   takeForBackup(): Promise<CheckpointReader> {
     return this.#want(this.#backupBarrier)
+  }
+
+  /** Like {@link take}, but at full speed, because a start would fail without this checkpoint. */
+  async repair(): Promise<void> {
+    this.isRepairing = true
+    try {
+      const reader = await this.take()
+      reader.close()
+    } finally {
+      this.isRepairing = false
+    }
   }
 
   #want(wanted: { want(): Promise<CheckpointReader> }): Promise<CheckpointReader> {
@@ -383,7 +396,7 @@ export class Checkpointer implements TurnPart {
   #bytesPerMs({ isAwaited }: CheckpointInProgress): number {
     const { bytesPerMs } = this.#options.limits
     if (!isAwaited) return bytesPerMs
-    return this.#lacksState ? FULL_SPEED : AWAITED_SPEEDUP * bytesPerMs
+    return this.#lacksState || this.isRepairing ? FULL_SPEED : AWAITED_SPEEDUP * bytesPerMs
   }
 
   /** Aborts the checkpoint in progress, because the disk needs the space, or the replica is outvoted or stopping. */

@@ -6,6 +6,7 @@ import type { Shares } from '../../../core/protocol/messages.ts'
 import type { CommandLimits } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
+import type { RequiredFiles } from '../../storage/required-files.ts'
 import type { Identity, Transport } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
 import type { MemoryBudgetOptions } from '../flow/memory-budget.ts'
@@ -25,6 +26,8 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly transport: Transport
   /** The version that the data directory requires; absent for durability "memory" and in tests. */
   readonly needs?: RequiredVersion
+  /** The files that the next start needs; not watched if absent. */
+  readonly files?: RequiredFiles | undefined
   /** The limits on each command that this replica accepts; `COMMAND_LIMITS` by default. */
   readonly commandLimits?: CommandLimits
   /** See `ReplicaOptions.workCredit`; true by default. */

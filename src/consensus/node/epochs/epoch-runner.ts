@@ -37,9 +37,9 @@ import { NoticeExchange } from '../member/notice-exchange.ts'
 import { ClusterView } from './cluster-view.ts'
 import { EpochLinks } from './epoch-links.ts'
 import { type EpochRunnerOptions, nonceOf } from './epoch-runner-options.ts'
+import { FileWatch } from './file-watch.ts'
 import { follow } from './follow-epoch.ts'
 import { JoinProcess } from './join-process.ts'
-import { watchForMount } from './late-mount.ts'
 import { NodeState } from './node-state.ts'
 import { OtherEpochLinks } from './other-epoch-links.ts'
 import { Reconfiguration } from './reconfiguration.ts'
@@ -61,6 +61,8 @@ export class EpochRunner {
   readonly reconfiguration: Reconfiguration
   readonly requestTimeoutMs: number
   readonly upgrade: Upgrade
+  /** Null without a data directory. */
+  readonly fileWatch: FileWatch | null
   readonly #links: EpochLinks
   readonly #options: EpochRunnerOptions
   #start: EpochStart | null
@@ -75,7 +77,6 @@ export class EpochRunner {
   #hasFollowed = false
   /** The last epoch that has ended while it served. */
   #changedEpoch = -1
-  #stopMountWatch = () => {}
 
   constructor(given: EpochRunnerOptions<StateMachine>) {
     const options = { ...given, machine: new MachineGate(given.machine), clock: guardedClock(this.#abort, given.clock) }
@@ -109,6 +110,8 @@ export class EpochRunner {
     const { needs = { requiredVersion: known, raiseVersion: async () => {} } } = options
     this.upgrade = new Upgrade({ node, cluster, reconfiguration, known, needs, afterMs, clock, logger })
     this.#links = new EpochLinks({ ...options, ...this.shared, node, cluster, reconfiguration, upgrade: this.upgrade })
+    const { files } = options
+    this.fileWatch = files === undefined ? null : new FileWatch({ files, node, clock, logger, failed: this.#abort })
     this.#start = options.epochStart ?? null
     node.bootstrapGuard = this.#createBootstrapGuard()
     if (node.role.kind === 'learner') this.#awaitJoin()
@@ -174,7 +177,7 @@ export class EpochRunner {
 
   /** Restores the state, then listens and connects. */
   async start(): Promise<void> {
-    const { transport, journal, checkpoints, needs, space, clock } = this.#options
+    const { transport, journal, checkpoints, needs } = this.#options
     try {
       assertOwnDirectory(this.node.identity, journal, checkpoints)
       // The process may have stopped after writing the first checkpoint of an epoch, but before recording its version.
@@ -191,7 +194,7 @@ export class EpochRunner {
       this.node.bootstrapGuard?.begin(this.node.member === null)
       this.reconfiguration.start()
       this.upgrade.start()
-      if (space !== undefined) this.#stopMountWatch = watchForMount(space, clock, this.node, this.#fail)
+      this.fileWatch?.start()
     } catch (error) {
       await this.node.member?.close()
       await this.#release()
@@ -235,7 +238,7 @@ export class EpochRunner {
     this.node.bootstrapGuard?.stop()
     this.reconfiguration.stop()
     this.upgrade.stop()
-    this.#stopMountWatch()
+    this.fileWatch?.stop()
     this.#notifyEpochWaiters()
     await transport.close()
     try {
@@ -285,6 +288,7 @@ export class EpochRunner {
       epochStart: this.#start,
       listener: this.reconfiguration.listener,
       ending: this.#onEnding,
+      checkFiles: () => this.fileWatch?.check(),
       isChanging: () => this.isChanging,
       ended: (next) => this.#advance(next, member.handOver(), member.sessions),
       failed: this.#fail,

@@ -118,6 +118,8 @@ export interface MemberOptions extends NodeOptions, SharedParts {
   readonly presumedReadyUntilMs: number
   readonly transport: MemberTransport
   readonly listener: MemberListener
+  /** See `SpaceWatchOptions.checkFiles`. */
+  readonly checkFiles: () => void
   /** Called when a membership change has closed the epoch. */
   readonly ending: () => void
   /** See `Requests.isChanging`. */

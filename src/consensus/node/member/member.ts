@@ -451,11 +451,12 @@ export class Member implements ServingParts, LongCommandListener {
   }
 
   #createSpaceWatch(parts: PartOptions): SpaceWatch | null {
-    const { space } = this.options
+    const { space, checkFiles } = this.options
     if (space === undefined) return null
     return new SpaceWatch({
       ...parts,
       space,
+      checkFiles,
       journal: this.journal,
       changed: (nearlyFull, full) => {
         this.limits.onlyReads = nearlyFull
@@ -568,8 +569,9 @@ export class Member implements ServingParts, LongCommandListener {
   async #close(): Promise<void> {
     const { clock, requestTimeoutMs } = this.options
     const end = clock.now() + requestTimeoutMs
-    const { proposals, reads } = this
-    while (proposals.waiting + reads.waiting > 0 && clock.now() < end && this.#failure === null) {
+    const { proposals, reads, checkpointer } = this
+    const isBusy = () => proposals.waiting + reads.waiting > 0 || checkpointer?.isRepairing === true
+    while (isBusy() && clock.now() < end && this.#failure === null) {
       await pause(clock, CLOSE_POLL_MS)
     }
     // A final turn writes all pending records.

@@ -21,6 +21,8 @@ export interface SpaceWatchOptions extends PartOptions {
   readonly space: Space
   /** Space is checked less often while nothing is written. */
   readonly journal: Pick<JournalWriter, 'bytes'>
+  /** Called with each check, to look for deleted files in the background. */
+  readonly checkFiles: () => void
   /** Called when the state changes: whether writes are refused, and whether the replica is suspended. */
   readonly changed: (nearlyFull: boolean, full: boolean) => void
 }
@@ -103,7 +105,8 @@ export class SpaceWatch implements TurnPart {
   }
 
   async #check(): Promise<void> {
-    const { space, logger, journal, changed } = this.#options
+    const { space, logger, journal, checkFiles, changed } = this.#options
+    checkFiles()
     this.#writtenBytes = journal.bytes
     const free = await space.free()
     this.#freeBytes = free

@@ -1,8 +1,8 @@
-import { cp, mkdir, mkdtemp, rename, rm } from 'node:fs/promises'
+import { rmSync, writeFileSync } from 'node:fs'
+import { cp, mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { DEFAULT_JOURNAL, type JournalKind } from '../../../../src/consensus/storage/journal.ts'
 import { Replica } from '../../../../src/embedded/replica.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { freePorts } from '../../../support/ports.ts'
@@ -12,13 +12,22 @@ import { sideBySide } from '../../../support/side-by-side.ts'
 const suite = sideBySide('a replica that loses its data directory', 8)
 const test = requiring(suite, 'removal of open files')
 
-const LOSSES: readonly [what: string, lose: (data: string) => Promise<void>, journal?: JournalKind][] = [
-  ['the directory', (data) => rm(data, { recursive: true })],
-  ['the folder of the journal', (data) => rm(join(data, 'journal'), { recursive: true })],
-  ['the file of the journal', (data) => rm(join(data, 'journal/data.mdb')), 'lmdb'],
-  ['the file of the journal in files', (data) => rm(join(data, 'journal/1')), 'file'],
-  ['the checkpoints', (data) => rm(join(data, 'checkpoints'), { recursive: true })],
-  ['its identity', (data) => rm(join(data, 'identity.json'))],
+const LOSSES: readonly [what: string, lose: (data: string) => Promise<void>][] = [
+  ['the directory', async (data) => rmSync(data, { recursive: true })],
+  [
+    'all that is in it, with its lock',
+    async (data) => {
+      for (const name of ['lock', ...(await readdir(data))])
+        await rm(join(data, name), { recursive: true, force: true })
+    },
+  ],
+  [
+    'the folder of the checkpoints to a file',
+    async (data) => {
+      rmSync(join(data, 'checkpoints'), { recursive: true })
+      writeFileSync(join(data, 'checkpoints'), '')
+    },
+  ],
   [
     'the directory to a copy of it',
     async (data) => {
@@ -29,13 +38,13 @@ const LOSSES: readonly [what: string, lose: (data: string) => Promise<void>, jou
   ],
 ]
 
-for (const [what, lose, journal = DEFAULT_JOURNAL] of LOSSES) {
+for (const [what, lose] of LOSSES) {
   test(`stops and logs why, because its writes would be reported as durable: ${what}`, async () => {
     const folder = await mkdtemp(join(tmpdir(), 'epaxos-gone-'))
     const data = join(folder, 'data')
     const [port] = (await freePorts(1)) as [number]
     const failure = new Promise<Error & { code?: string }>((resolve) => {
-      const place = { id: 0, peers: [`127.0.0.1:${port}`], data, journal }
+      const place = { id: 0, peers: [`127.0.0.1:${port}`], data }
       const options = { ...place, machine: new KeyValueMachine(), onFailure: resolve }
       void Replica.open(options).then(() => lose(data), resolve)
     })

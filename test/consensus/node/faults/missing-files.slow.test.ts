@@ -1,0 +1,291 @@
+/** Files of a running replica are deleted or replaced. A copy of its directory stands for what kill -9 would leave. */
+import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import * as assert from 'uvu/assert'
+import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
+import type { Logger } from '../../../../src/consensus/node/base/logger.ts'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
+import type { ReplicaOptions } from '../../../../src/consensus/node/options.ts'
+import { Replica } from '../../../../src/consensus/node/replica.ts'
+import { JOURNAL_KINDS, type JournalKind } from '../../../../src/consensus/storage/journal.ts'
+import { RequiredFiles } from '../../../../src/consensus/storage/required-files.ts'
+import { withFolder } from '../../../support/cli.ts'
+import { freePorts } from '../../../support/ports.ts'
+import { requiring } from '../../../support/requirements.ts'
+import { sideBySide } from '../../../support/side-by-side.ts'
+import { TcpProxy } from '../../../support/tcp-proxy.ts'
+import { until } from '../../../support/until.ts'
+
+const suite = sideBySide('a replica that misses a file', 8)
+const test = requiring(suite, 'removal of open files')
+
+/** Two such commands do not fit into one file of the journal. */
+const LARGE = new Uint8Array(2_200_000)
+const SMALL = new Uint8Array(1)
+
+/** Counts its commands. It has an initial state on disk, unlike the key-value store. */
+class Counter implements StateMachine {
+  count = 0
+  canSnapshot = true
+  footprint: StateMachine['footprint'] = (_bytes, _start, _end, keys) => void keys.write(SMALL)
+
+  apply(): void {
+    this.count++
+  }
+
+  snapshot(): Uint8Array[] {
+    if (!this.canSnapshot) throw new Error('no snapshot today')
+    return [Buffer.from(`${this.count}`)]
+  }
+
+  restore(chunks: Iterable<Uint8Array>): void {
+    this.count = Number(Buffer.concat([...chunks]))
+  }
+}
+
+type Options = Pick<ReplicaOptions, 'id' | 'peers' | 'journal' | 'checkpointIntervalBytes' | 'requestTimeoutMs'>
+
+/** A replica with what it has logged and acknowledged. */
+class Subject {
+  readonly machine = new Counter()
+  readonly log: string[] = []
+  failure: (Error & { code?: string }) | null = null
+  acknowledged = 0
+  replica!: Replica
+
+  static async open(data: string, options: Options): Promise<Subject> {
+    const subject = new Subject()
+    const record = (_: object, message: string) => void subject.log.push(message)
+    const logger: Logger = { info: record, warn: record, error: record }
+    const onFailure = (error: Error) => {
+      subject.failure = error
+    }
+    const { machine } = subject
+    subject.replica = await Replica.open({ requestTimeoutMs: 30_000, ...options, data, machine, logger, onFailure })
+    return subject
+  }
+
+  async write(...commands: Uint8Array[]): Promise<void> {
+    for (const command of commands) {
+      await this.replica.propose(command)
+      this.acknowledged++
+    }
+  }
+
+  get losses(): string[] {
+    return this.replica.status().warnings.filter((warning) => warning.includes('was deleted or replaced'))
+  }
+
+  get isRepaired(): boolean {
+    if (this.failure !== null) throw this.failure
+    return this.log.includes('repaired the data directory')
+  }
+
+  /** Writes until the condition holds. */
+  writeUntil(condition: () => boolean, what: string): Promise<void> {
+    return until(() => this.write(SMALL).then(condition), what, 30_000)
+  }
+
+  async checkpoint(): Promise<void> {
+    ;(await requestsOf(this.replica).backup()).close()
+  }
+}
+
+/** The number of finished checks, by data directory. */
+const checks = new Map<string, number>()
+const { missing } = RequiredFiles.prototype
+const { of } = RequiredFiles
+RequiredFiles.of = async (directory, ...others) => {
+  const files = await of(directory, ...others)
+  files.missing = () => missing.call(files).finally(() => checks.set(directory.path, checksOf(directory.path) + 1))
+  return files
+}
+const checksOf = (data: string) => checks.get(data) ?? 0
+
+/** Waits for a whole check. A closed file is recognized as replaced only if a check has seen it before. */
+function checked(subject: Subject, data: string): Promise<void> {
+  const before = checksOf(data)
+  return subject.writeUntil(() => checksOf(data) > before + 1, 'a check of the files')
+}
+
+const localPeers = async (count: number) => (await freePorts(count)).map((port) => `127.0.0.1:${port}`)
+
+function withSingle(options: Partial<Options>, body: (subject: Subject, data: string) => Promise<void>) {
+  return withFolder(async (folder) => {
+    const data = join(folder, 'data')
+    const subject = await Subject.open(data, { id: 0, peers: await localPeers(1), ...options })
+    await body(subject, data).finally(() => subject.replica.close())
+  })
+}
+
+function copyOf(data: string): string {
+  const filter = (path: string) => !/\/(lock$|\.unfinished-)/.test(path)
+  // The replica removes files in the background.
+  for (let attempt = 0; ; attempt++) {
+    try {
+      cpSync(data, `${data}.copy${attempt}`, { recursive: true, filter })
+      return `${data}.copy${attempt}`
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'ENOENT' || attempt === 10) throw error
+    }
+  }
+}
+
+async function assertRestartsWith(count: number, data: string): Promise<void> {
+  const restarted = await Subject.open(data, { id: 0, peers: await localPeers(1) })
+  await restarted.write(SMALL).finally(() => restarted.replica.close())
+  assert.is(restarted.machine.count, count + 1)
+}
+
+/** Leaves a checkpoint if wanted, and for the file journal two closed files after it, the current one and the next. */
+async function fill(subject: Subject, data: string, journal: JournalKind, hasCheckpoint: boolean): Promise<void> {
+  await subject.write(SMALL)
+  if (hasCheckpoint) await subject.checkpoint()
+  if (journal === 'lmdb') return subject.write(SMALL)
+  await subject.write(LARGE, LARGE, LARGE)
+  await until(() => readdirSync(join(data, 'journal')).includes('4'), 'the next file of the journal')
+}
+
+const remove = (path: string) => rmSync(path, { recursive: true, maxRetries: 3 })
+
+/** The other file has the same size. */
+function replace(path: string): void {
+  writeFileSync(`${path}.other`, Buffer.alloc(statSync(path).size, 'x'))
+  renameSync(`${path}.other`, path)
+}
+
+const FILES = {
+  file: ['identity.json', 'journal/1', 'journal/2', 'journal/3', 'journal/4', 'checkpoints/1/data.mdb'],
+  lmdb: ['identity.json', 'journal/data.mdb', 'checkpoints/1/data.mdb'],
+}
+const DIRECTORIES = ['journal', 'checkpoints', 'checkpoints/1']
+const INITIAL_STATE = 'initial-state/1/data.mdb'
+
+for (const journal of JOURNAL_KINDS) {
+  const cases = [
+    ...[...FILES[journal], INITIAL_STATE, ...DIRECTORIES].map((name) => [name, remove] as const),
+    ...[...FILES[journal], INITIAL_STATE].map((name) => [name, replace] as const),
+  ]
+  for (const [name, lose] of cases) {
+    test(`warns, and restarts with every acknowledged write: ${journal} journal, ${lose.name} ${name}`, () =>
+      withSingle({ journal }, async (subject, data) => {
+        await fill(subject, data, journal, name !== INITIAL_STATE)
+        if (lose === replace) await checked(subject, data)
+        lose(join(data, name))
+        await subject.writeUntil(() => subject.isRepaired, 'the repair')
+        await subject.write(SMALL)
+        const isAbout = (text: string) => text.startsWith(join(data, name))
+        assert.match(subject.log.find(isAbout) ?? '', 'was deleted or replaced: do not stop the replica')
+        assert.match(subject.losses.find(isAbout) ?? '', 'has repaired its data directory')
+        await assertRestartsWith(subject.acknowledged, copyOf(data))
+      }))
+  }
+}
+
+test('the files above are all that a start reads', () =>
+  withSingle({}, async (subject, data) => {
+    await fill(subject, data, 'file', true)
+    const files = readdirSync(data, { recursive: true, encoding: 'utf8' })
+    const isData = (name: string) => statSync(join(data, name)).isFile() && !/lock|attempts/.test(name)
+    assert.equal(files.filter(isData).sort(), [...FILES.file, INITIAL_STATE].sort())
+  }))
+
+test('an idle replica repairs its directory too', () =>
+  withSingle({}, async (subject, data) => {
+    await fill(subject, data, 'file', true)
+    for (const name of ['journal', 'checkpoints', 'identity.json']) remove(join(data, name))
+    await until(() => subject.isRepaired, 'the repair')
+    await assertRestartsWith(subject.acknowledged, copyOf(data))
+  }))
+
+test('a shutdown during the repair waits for it', () =>
+  withSingle({}, async (subject, data) => {
+    await fill(subject, data, 'file', true)
+    const { snapshot } = subject.machine
+    const closed = new Promise((resolve) => {
+      subject.machine.snapshot = () => {
+        if (subject.losses.length > 0) setImmediate(() => resolve(subject.replica.close()))
+        return snapshot.call(subject.machine)
+      }
+    })
+    remove(join(data, 'journal/1'))
+    await closed
+    await assertRestartsWith(subject.acknowledged, data)
+  }))
+
+test('stops if it cannot write a checkpoint', () =>
+  withSingle({}, async (subject, data) => {
+    await fill(subject, data, 'file', true)
+    subject.machine.canSnapshot = false
+    remove(join(data, 'checkpoints/1'))
+    await until(() => subject.failure !== null, 'the failure')
+    assert.is(subject.failure?.code, 'storage')
+    assert.match(subject.failure?.message ?? '', /data.mdb was deleted or replaced; failed to take a checkpoint/)
+  }))
+
+test('stops if the current file of the journal is truncated', () =>
+  withSingle({}, async (subject, data) => {
+    await subject.write(SMALL)
+    truncateSync(join(data, 'journal/1'))
+    await until(() => subject.failure !== null, 'the failure')
+    assert.match(subject.failure?.message ?? '', 'journal/1 was truncated')
+  }))
+
+for (const journal of JOURNAL_KINDS) {
+  test(`its own checkpoints, trimming and changes of epoch raise no alarm: ${journal} journal`, () =>
+    withSingle({ journal, checkpointIntervalBytes: 1 << 20 }, async (subject, data) => {
+      for (let round = 0; round < 6; round++) {
+        await subject.write(LARGE, SMALL, LARGE)
+        await subject.checkpoint()
+        for (const isReadOnly of [true, false])
+          await requestsOf(subject.replica).change({ kind: 'writes', isReadOnly }, false)
+        await checked(subject, data)
+      }
+      assert.equal([subject.losses, subject.failure], [[], null])
+    }))
+}
+
+test('its votes on an instance that has not executed survive the loss of the file that held them', () =>
+  withFolder(async (folder) => {
+    const ports = await freePorts(2)
+    const proxies = await Promise.all(ports.map((port) => TcpProxy.open(port)))
+    const optionsOf = (id: number) => ({
+      id,
+      peers: ports.map((port, peer) => `127.0.0.1:${peer === id ? port : proxies[peer]?.port}`),
+      requestTimeoutMs: 1000,
+    })
+    const data = join(folder, '0')
+    const [subject, peer] = await Promise.all([
+      Subject.open(data, optionsOf(0)),
+      Subject.open(`${data}1`, optionsOf(1)),
+    ])
+    try {
+      await Promise.all([subject.replica.ready(), peer.replica.ready()])
+      for (const proxy of proxies) proxy.shut()
+      const votes = ({ replica }: Subject) => {
+        const { instances } = requestsOf(replica)
+        const steps = Array.from({ length: 10 }, (_, slot) => instances.account(0, slot + 1)?.events ?? [])
+        return steps
+          .flat()
+          .filter(({ commands }) => commands > 0)
+          .map(({ slot }) => slot)
+      }
+      for (const count of [1, 2]) {
+        subject.replica.propose(LARGE).catch(() => {})
+        await until(() => new Set(votes(subject)).size === count, 'the vote')
+      }
+      await until(() => readdirSync(join(data, 'journal')).includes('3'), 'the second file of the journal')
+      remove(join(data, 'journal/1'))
+      await until(() => subject.isRepaired, 'the repair')
+      const [before, copy] = [new Set(votes(subject)), copyOf(data)]
+      await subject.replica.close()
+      const restarted = await Subject.open(copy, optionsOf(0))
+      const after = new Set(votes(restarted))
+      await restarted.replica.close()
+      assert.equal([...after], [...before])
+    } finally {
+      await Promise.all([subject.replica.close(), peer.replica.close(), ...proxies.map((proxy) => proxy.close())])
+    }
+  }))
+
+suite.run()
