@@ -28,9 +28,9 @@ test('measures a cluster of its own, with and without sessions, and leaves nothi
   withFolder(async (folder) => {
     const few = await measure(folder, '--outstanding', '1', '--no-sessions', '--journal', 'lmdb')
     assert.is(few.sessions, false)
-    assert.is(few.durability, 'fsync')
+    assert.equal([few.durability, few.journal], ['fsync', 'lmdb'])
     const many = await measure(folder, '--outstanding', '100', '--durability', 'memory', '--conflicts', '100')
-    assert.is(many.durability, 'memory')
+    assert.equal([many.durability, many.journal], ['memory', 'none'])
     for (const { commands, commandsPerSecond, latencyMs, cpuMicrosPerCommand, fastPathRatio, fast, slow } of [
       few,
       many,

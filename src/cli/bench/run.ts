@@ -14,7 +14,7 @@ import { configurationError, defined, type ParsedInput, readSecret, type Setting
 import { stopSignal, untilAborted } from '../base/stop.ts'
 import { allReady, Children, childEnvironment, membersOf } from '../cluster/cluster.ts'
 import type { bench } from '../definitions/commands.ts'
-import { fetchStatus } from '../diagnostics/status.ts'
+import { fetchStatus, journalOf } from '../diagnostics/status.ts'
 import { CommandMaker, deletions, KEYS, Lane, Latencies } from './load.ts'
 
 /** A long timeout, because a deliberately overloaded replica is slow but not dead. */
@@ -148,6 +148,7 @@ async function measure({ urls, pids }: Subject, settings: Settings<typeof bench.
     replicas: urls.length,
     durability: after[0]?.durability ?? '',
     engine: [...new Set(after.map(({ engine }) => engine))].join(','),
+    journal: [...new Set(after.map(journalOf))].join(','),
     /** The WebSocket server of the peer port. */
     server: [...new Set(after.map(({ server }) => server))].join(','),
     /** Commands in flight per replica. `rate` is per replica too, in commands per second. */
@@ -314,7 +315,8 @@ export type BenchResult = Awaited<ReturnType<typeof measure>>
 export function resultText(result: BenchResult): string {
   const { replicas, durability, engine, latencyMs, cpuMicrosPerCommand, fastPathRatio } = result
   const rows: [name: string, text: string][] = [
-    ['replicas', `${replicas}, durability ${durability}, engine ${engine}, server ${result.server}`],
+    ['replicas', `${replicas}, durability ${durability}, engine ${engine}`],
+    ['stack', `journal ${result.journal}, peer server ${result.server}`],
     result.rate === null
       ? ['outstanding', `${result.outstanding} per replica`]
       : ['rate', `${result.rate}/s per replica`],

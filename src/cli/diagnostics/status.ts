@@ -125,8 +125,28 @@ function statusTable(reports: readonly Report[]): string {
     return [id, tooWide > 0 ? shortUrl(client, Math.max(widest - tooWide, MIN_CLIENT_COLUMNS)) : client, ...rest]
   })
   const limits = new Set(known.flatMap(limitOf))
-  const notes = [...secretsOf(reports), ...reports.flatMap(reasonsOf), ...shardWarnings(reports), ...limits]
+  const notes = [
+    ...stacksOf(known),
+    ...secretsOf(reports),
+    ...reports.flatMap(reasonsOf),
+    ...shardWarnings(reports),
+    ...limits,
+  ]
   return `${[...aligned(narrow), ...notes].join('\n')}\n`
+}
+
+/** Names the journal of a replica. One of release 0.6.0 does not report it. */
+export function journalOf({ journal }: Partial<Status>): string {
+  return journal === undefined ? 'unknown' : (journal ?? 'none')
+}
+
+/** Names the journals and peer servers, in one line for the replicas that have the same. */
+function stacksOf(statuses: readonly Status[]): string[] {
+  const stackOf = (status: Status) => `journal ${journalOf(status)}, peer server ${status.server}`
+  return [...new Set(statuses.map(stackOf))].map((stack) => {
+    const names = statuses.filter((status) => stackOf(status) === stack).map(({ id }) => nameOf(id))
+    return `${names.join(',')}  ${stack}`
+  })
 }
 
 /** Shows which secrets the replicas have loaded from their files: in one line only if every member has the same. */

@@ -5,6 +5,7 @@ import { type ReplicaOptions, resolveOptions } from '../../consensus/node/option
 import { ownerOf, selfByOptions } from '../../consensus/node/self.ts'
 import { BackupFile } from '../../consensus/storage/backup-file.ts'
 import { DataDirectory, isCreated, type Owner, readIdentity } from '../../consensus/storage/directory.ts'
+import { DEFAULT_JOURNAL } from '../../consensus/storage/journal.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { KeyValueStore } from '../../embedded/key-value-store.ts'
 import { configurationError } from '../base/settings.ts'
@@ -15,7 +16,8 @@ import { configurationError } from '../base/settings.ts'
  */
 export async function restoreAtBootstrap(file: string, given: ReplicaOptions, logger: Logger): Promise<void> {
   const options = resolveOptions(given)
-  const { id, peers, data, cluster, journal, bootstrap, known } = options
+  const { id, peers, data, cluster, bootstrap, known } = options
+  const journal = options.journal ?? DEFAULT_JOURNAL
   if (data === null) throw configurationError('--restore requires --durability fsync')
   if (id === null || !bootstrap) return logger.info({ file }, 'ignoring --restore: this replica does not bootstrap')
   if (isCreated(data) && !(await discardIfNew(data, ownerOf(options, selfByOptions(options, known))))) {

@@ -9,6 +9,7 @@ import type { Runtime } from '../base/runtime.ts'
 import { claim, withdrawClaim } from '../execution/capabilities.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import { trySnapshot } from '../execution/machine-snapshot.ts'
+import { DEFAULT_JOURNAL } from '../storage/journal.ts'
 import { DISK_SHARES } from '../system/disk-shares.ts'
 import { CLIENT_SHARE, memoryShares } from '../system/memory.ts'
 import { Credentials } from '../tls/credentials.ts'
@@ -87,7 +88,7 @@ async function openParts<Made>(
     const security = await securityOf(resolved, asked)
     return construct({ ...common, self: asked, engine, security, disk: null, epochStart: null })
   }
-  const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal)
+  const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal ?? DEFAULT_JOURNAL)
   try {
     // At a later start the state is about to be replaced, and a crash may have left it unreadable.
     if (disk.isNew) trySnapshot(resolved.machine)

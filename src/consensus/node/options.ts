@@ -72,8 +72,8 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    */
   readonly durability?: Durability
   /**
-   * The journal (write-ahead log) of a new data directory: `file` (default), which syncs once per write, or `lmdb`. An
-   * existing directory keeps its journal.
+   * The journal (write-ahead log) of a new data directory: `file` (default), which syncs once per write, or `lmdb`. It
+   * is for new directories only: an existing one keeps its journal, and the replica warns if that is not the named one.
    */
   readonly journal?: JournalKind
   readonly engine?: EngineKind
@@ -176,6 +176,7 @@ export interface ResolvedOptions
       | 'join'
       | 'listen'
       | 'data'
+      | 'journal'
       | 'server'
       | 'secret'
       | 'tls'
@@ -185,6 +186,8 @@ export interface ResolvedOptions
     >
   > {
   readonly machine: StateMachine
+  /** Null if the option is absent. */
+  readonly journal: JournalKind | null
   /** Null for the default. */
   readonly checkpointIntervalBytes: number | null
   /** Null for the default. */
@@ -328,7 +331,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     machine,
     cluster,
     durability,
-    journal,
+    journal: options.journal ?? null,
     engine,
     secret,
     tls,

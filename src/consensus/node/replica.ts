@@ -100,7 +100,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
         .catch((cause) => options.logger.error({ error: String(cause) }, 'failed to close the replica'))
         .then(() => options.onFailure(error))
     })
-    this.#service = new ReplicaService(this.#runner, { ...options, security, server: server.kind })
+    const stack = { server: server.kind, journal: disk?.journal.kind ?? null, namedJournal: options.journal }
+    this.#service = new ReplicaService(this.#runner, { ...options, ...stack, security })
     this[CALLS] = new LocalCalls({
       replica: this.#service,
       entry: localEntry(this.#service, options.requestCheck),
@@ -194,6 +195,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'selected the WebSocket server for the peer port')
     if (machine.sizes === undefined) logger.info({}, 'no memory limit applies: the state machine has no sizes')
     if (this.#disk !== null) logger.info({ journal: this.#disk.journal.kind }, 'journal opened')
+    for (const warning of this.#service.journalWarnings) warn(logger, warning)
     if (durability === 'memory') {
       logger.warn(
         {},

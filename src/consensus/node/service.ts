@@ -8,6 +8,7 @@ import {
 import { VERSION } from '../base/version.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { type Metrics, statusOf } from '../metrics/metrics.ts'
+import type { JournalKind } from '../storage/journal.ts'
 import type { ServerKind } from '../transport/server.ts'
 import type { Announcement } from '../transport/transport.ts'
 import { whyNotAdvertised } from './base/addresses.ts'
@@ -49,6 +50,9 @@ export interface ServiceOptions
   extends Pick<ResolvedOptions, 'machine' | 'clientUrl' | 'cluster' | 'durability' | 'engine' | 'logger'> {
   readonly security: Security
   readonly server: ServerKind
+  /** The journal of the data directory, and the one that the options name; null for none. */
+  readonly journal: JournalKind | null
+  readonly namedJournal: JournalKind | null
 }
 
 /** The boundary of a replica: all that the servers and the public class `Replica` can ask of a running one. */
@@ -239,7 +243,7 @@ export class ReplicaService implements Requests {
   }
 
   quickStatus(): QuickStatus {
-    const { cluster, durability, engine, server } = this.#options
+    const { cluster, durability, engine, server, journal } = this.#options
     const metrics = this.metrics()
     const { members, clusterVersion } = this.members()
     return {
@@ -257,6 +261,7 @@ export class ReplicaService implements Requests {
       durability,
       engine,
       server,
+      journal,
       ...this.security.status,
       warnings: this.#warningsOf(metrics),
     }
@@ -269,7 +274,7 @@ export class ReplicaService implements Requests {
     const { memoryLimit } = this.#runner.shared
     const changeWarning = this.#runner.reconfiguration.warning
     const warnings = [...(member === null ? [] : stateWarnings(member)), ...this.security.warnings]
-    warnings.push(...(this.#runner.fileWatch?.warnings ?? []))
+    warnings.push(...(this.#runner.fileWatch?.warnings ?? []), ...this.journalWarnings)
     if (isReadOnly) warnings.push(READ_ONLY)
     const runtimeOf = (id: number) => (id === this.id ? RUNTIME : this.#runtimes.get(id))
     warnings.push(...(member?.time.warnings ?? []), ...runtimeWarnings(this.#runner.members, runtimeOf))
@@ -280,6 +285,14 @@ export class ReplicaService implements Requests {
     if (journalFull === 1) warnings.push(JOURNAL_FULL)
     if (memoryFull === 1) warnings.push(MEMORY_FULL)
     return [...warnings, ...(refusesWrites ? [NEARLY_FULL] : []), ...this.#upgradeWarnings]
+  }
+
+  /** Warns if the options name another journal than the data directory has. */
+  get journalWarnings(): string[] {
+    const { journal, namedJournal } = this.#options
+    if (journal === null || namedJournal === null || namedJournal === journal) return []
+    const todo = 'remove the option, or replace this member with a new directory (docs/configuration.md#journal)'
+    return [`ignoring journal ${namedJournal}, because the data directory has journal ${journal}: ${todo}`]
   }
 
   /** Warns while some members support a newer version than the cluster uses. */

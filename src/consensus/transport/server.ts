@@ -77,8 +77,11 @@ function importUnbundled(name: string): Promise<{ default: unknown }> {
   return import(/* webpackIgnore: true */ /* @vite-ignore */ name)
 }
 
+const INSTALL =
+  'to use it, run `npm install uNetworking/uWebSockets.js#v20.69.0`, with --global if epaxos is installed that way'
+
 function whyNotLoaded({ code, message }: NodeJS.ErrnoException): string {
-  if (code === 'ERR_MODULE_NOT_FOUND') return 'uWebSockets.js, which is optional, is not installed'
+  if (code === 'ERR_MODULE_NOT_FOUND') return `uWebSockets.js, which is optional, is not installed: ${INSTALL}`
   const here = `${process.platform} ${process.arch}, Node.js ${process.versions.node}`
   // The actual system error follows a generic text about supported versions.
   const [, detail = message] = /^Error: (.+)$/m.exec(message) ?? []

@@ -229,8 +229,9 @@ export class Routes {
   async #metrics(reply: HttpReply): Promise<void> {
     try {
       const { prometheusText } = await import('../../consensus/metrics/prometheus.ts')
-      const { id, cluster, version, format, durability, engine, server } = this.#replica.quickStatus()
-      const info = { id: String(id ?? ''), cluster, version, format: String(format), durability, engine, server }
+      const { id, cluster, version, format, durability, engine, server, journal } = this.#replica.quickStatus()
+      const stack = { durability, engine, server, journal: journal ?? 'none' }
+      const info = { id: String(id ?? ''), cluster, version, format: String(format), ...stack }
       const metrics = { ...this.#replica.metrics(), ...this.#port.metrics() }
       reply.send(ContentType.metrics, await prometheusText(info, metrics, !this.#port.isPrepared()))
     } catch (error) {

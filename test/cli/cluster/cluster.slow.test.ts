@@ -118,6 +118,7 @@ async function checkStatus(url: string): Promise<void> {
     .replace(/.*its disk sets.*\n/g, '')
     .trimEnd()
     .split('\n')
+  assert.match(rows.pop() ?? '', /^0,1,2 {2}journal file, peer server (node|uws)$/)
   assert.is(rows.length, 3)
   assert.match(titles, /lag +uncommitted +state$/)
   for (const row of rows) assert.match(row, /\d +\d+ ms +[\da-f]{8}$/)

@@ -66,7 +66,10 @@ function fakeOf(id: number | null, epoch: number, members: readonly number[]): F
   return fake
 }
 
-const lines = (text: string) => text.trimEnd().split('\n')
+const STACK = /^.* {2}journal \w+, peer server \w+\n/gm
+
+/** Leaves out the lines that name the journal and the peer server. */
+const lines = (text: string) => text.replace(STACK, '').trimEnd().split('\n')
 
 /** The cells of the columns, of each replica. */
 function cells(text: string, ...titles: string[]): string[][] {
@@ -84,6 +87,25 @@ test("ids are not indexes: it shows the epoch and visible peers, and queries eac
   const urls = cells(text, 'client').map(([client]) => client as string)
   assert.is(new Set(urls).size, 3)
   for (const client of urls) assert.match(client, /^http:/)
+})
+
+test('names the journal and the peer server of each replica; one of release 0.6.0 reports no journal', async () => {
+  const ids = [0, 1, 2, 3, 4]
+  const reported = [{}, { journal: 'lmdb', server: 'uws' }, {}, { journal: undefined }, { journal: null }]
+  const fakes = ids.map((id) => {
+    const fake = fakeOf(id, 0, ids)
+    const status = fake.status.bind(fake)
+    return Object.assign(fake, { status: () => ({ ...status(), ...reported[id] }) as Status })
+  })
+  assert.equal(
+    (await statusOf(fakes)).match(STACK)?.map((line) => line.trim()),
+    [
+      '0,2  journal file, peer server node',
+      '1  journal lmdb, peer server uws',
+      '3  journal unknown, peer server node',
+      '4  journal none, peer server node',
+    ],
+  )
 })
 
 test('a learner and a removed replica are shown beside the members', async () => {

@@ -80,7 +80,7 @@ gauge epaxos_epoch
 gauge epaxos_executed_slot row
 gauge epaxos_full_forwarding
 gauge epaxos_inflight_instances
-gauge epaxos_info cluster durability engine format id server version
+gauge epaxos_info cluster durability engine format id journal server version
 gauge epaxos_journal_bytes
 gauge epaxos_journal_file_bytes
 gauge epaxos_journal_full
@@ -199,7 +199,7 @@ test('the metrics match GET /status', async () => {
 
 test('an absent value has no sample, as 0 would trigger an alert: a certificate, the disk of a learner', async () => {
   assert.is(valueIn(await scrape(), 'epaxos_certificate_expiry_timestamp_seconds'), undefined)
-  const info = { id: '', cluster: '', version: '', format: '', durability: '', engine: '', server: '' }
+  const info = { id: '', cluster: '', version: '', format: '', durability: '', engine: '', server: '', journal: '' }
   const numbers = { ...replicas.replica(0).metrics(), connections: 0, clientWebSockets: 0, clientsDropped: 0 }
   for (const freeBytes of [5, null, 7]) {
     const value = valueIn(parse(await prometheusText(info, { ...numbers, freeBytes })), 'epaxos_disk_free_bytes')
@@ -215,7 +215,7 @@ test('the status keeps its fields', async () => {
   assert.equal(Object.keys(sessions).sort(), ['bytes', 'open', 'requests'])
   const names =
     'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,' +
-    'fullForwarding,id,journalBytes,journalFileBytes,journalWriteMs,memory,' +
+    'fullForwarding,id,journal,journalBytes,journalFileBytes,journalWriteMs,memory,' +
     'oldestUncommittedMs,ready,reason,replayMs,replicas,' +
     'rollovers,roundTripMs,secrets,server,shards,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))

@@ -1,12 +1,16 @@
+import { readFileSync } from 'node:fs'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { chooseServer, loadUWebSockets } from '../../../src/consensus/transport/server.ts'
 import type { EpaxosError } from '../../../src/core/base/errors.ts'
 import { serversFor } from '../../support/servers.ts'
+import { rejects } from '../../support/throws.ts'
 
 const test = suite('choice of the server')
 
 const noBinary = () => loadUWebSockets(() => Promise.reject(new Error('no such binary')))
+const missing: string = 'a-package-that-is-not-installed'
+const notInstalled = () => loadUWebSockets(() => import(missing))
 
 test('without a binary of uWebSockets.js the server is node, and reports why', async () => {
   const { kind, reason } = await chooseServer(null, noBinary)
@@ -15,9 +19,15 @@ test('without a binary of uWebSockets.js the server is node, and reports why', a
 })
 
 test('without uWebSockets.js, which is optional, the server is node, and reports why', async () => {
-  const missing: string = 'a-package-that-is-not-installed'
-  const { kind, reason } = await chooseServer(null, () => loadUWebSockets(() => import(missing)))
-  assert.equal([kind, reason], ['node', 'uWebSockets.js, which is optional, is not installed'])
+  const { kind, reason } = await chooseServer(null, notInstalled)
+  assert.is(kind, 'node')
+  assert.match(reason, 'uWebSockets.js, which is optional, is not installed')
+})
+
+test('uws that is asked for and is not installed names the documented command that installs it', async () => {
+  const page = readFileSync(new URL('../../../docs/configuration.md', import.meta.url), 'utf8')
+  const [, release] = /^npm install --global (\S*uWebSockets\S*)$/m.exec(page) ?? []
+  await rejects(chooseServer('uws', notInstalled), ['unsupported_platform', new RegExp(`npm install ${release}`)])
 })
 
 test('uws that is asked for and does not load is a clear error', async () => {

@@ -137,6 +137,8 @@ class SimulatedService extends ReplicaService {
       durability: 'fsync',
       engine: 'wasm',
       server: 'node',
+      journal: 'file',
+      namedJournal: null,
       security: new Security(null, SILENT),
       logger: SILENT,
     })

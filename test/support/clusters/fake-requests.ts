@@ -161,6 +161,7 @@ export class FakeRequests implements Requests {
       durability: 'fsync',
       engine: 'wasm',
       server: 'node',
+      journal: 'file',
       ...this.security.status,
     }
   }

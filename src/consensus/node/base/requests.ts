@@ -5,6 +5,7 @@ import type { Consistency } from '../../codec/client-messages.ts'
 import type { StreamPlace } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { Metrics, StatusMetrics } from '../../metrics/metrics.ts'
+import type { JournalKind } from '../../storage/journal.ts'
 import type { InstanceEvent, InstanceReport, KeyCoverage } from '../../trace/events.ts'
 import type { ServerKind } from '../../transport/server.ts'
 import type { Account, MemoryBudget } from '../flow/memory-budget.ts'
@@ -235,6 +236,8 @@ export interface Status extends StatusMetrics {
   readonly engine: EngineKind
   /** The server of the peer port. */
   readonly server: ServerKind
+  /** The journal of the data directory; null without one. */
+  readonly journal: JournalKind | null
   /** The measured round-trip time by peer id; 0 if it is unknown or the peer is down. */
   readonly roundTripMs: Readonly<Record<string, number>>
   /**
