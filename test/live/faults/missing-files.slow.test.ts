@@ -18,10 +18,10 @@ for (const journal of JOURNAL_KINDS) {
     LiveCluster.use({ flags: ['--journal', journal, '--warm-up-ms', '0'] }, async (cluster) => {
       const acknowledged = new Map<string, string>()
       const put = async (id: number, key: string, body: string) => {
-        const response = await fetch(`${cluster.url(id)}/kv/${key}`, { method: 'PUT', body })
-        await response.arrayBuffer()
-        if (response.ok) acknowledged.set(key, body)
-        return response.ok
+        const response = await fetch(`${cluster.url(id)}/kv/${key}`, { method: 'PUT', body }).catch(() => null)
+        await response?.body?.cancel()
+        if (response?.ok) acknowledged.set(key, body)
+        return response?.ok === true
       }
       await cluster.stop(2)
       for (let n = 0; n < 10; n++) await until(() => put(0, `large${n}`, `${n}`.repeat(900_000)), 'a large write')

@@ -133,8 +133,9 @@ function copyOf(data: string): string {
 
 async function assertRestartsWith(count: number, data: string): Promise<void> {
   const restarted = await Subject.open(data, { id: 0, peers: await localPeers(1) })
-  await restarted.write(SMALL).finally(() => restarted.replica.close())
-  assert.is(restarted.machine.count, count + 1)
+  // Reading a checkpoint or the initial state must not look like a change of its file.
+  await checked(restarted, data).finally(() => restarted.replica.close())
+  assert.equal([restarted.machine.count, restarted.losses], [count + restarted.acknowledged, []])
 }
 
 /** Leaves a checkpoint if wanted, and for the file journal two closed files after it, the current one and the next. */
@@ -188,6 +189,12 @@ test('the files above are all that a start reads', () =>
     const files = readdirSync(data, { recursive: true, encoding: 'utf8' })
     const isData = (name: string) => statSync(join(data, name)).isFile() && !/lock|attempts/.test(name)
     assert.equal(files.filter(isData).sort(), [...FILES.file, INITIAL_STATE].sort())
+  }))
+
+test('a restart that reads the initial state raises no alarm', () =>
+  withSingle({}, async (subject, data) => {
+    await subject.write(SMALL)
+    await assertRestartsWith(1, copyOf(data))
   }))
 
 test('an idle replica repairs its directory too', () =>
@@ -245,47 +252,54 @@ for (const journal of JOURNAL_KINDS) {
     }))
 }
 
-test('its votes on an instance that has not executed survive the loss of the file that held them', () =>
-  withFolder(async (folder) => {
-    const ports = await freePorts(2)
-    const proxies = await Promise.all(ports.map((port) => TcpProxy.open(port)))
-    const optionsOf = (id: number) => ({
-      id,
-      peers: ports.map((port, peer) => `127.0.0.1:${peer === id ? port : proxies[peer]?.port}`),
-      requestTimeoutMs: 1000,
-    })
-    const data = join(folder, '0')
-    const [subject, peer] = await Promise.all([
-      Subject.open(data, optionsOf(0)),
-      Subject.open(`${data}1`, optionsOf(1)),
-    ])
-    try {
-      await Promise.all([subject.replica.ready(), peer.replica.ready()])
-      for (const proxy of proxies) proxy.shut()
-      const votes = ({ replica }: Subject) => {
-        const { instances } = requestsOf(replica)
-        const steps = Array.from({ length: 10 }, (_, slot) => instances.account(0, slot + 1)?.events ?? [])
-        return steps
-          .flat()
-          .filter(({ commands }) => commands > 0)
-          .map(({ slot }) => slot)
+// A stall that other tests cause would make the replica refuse the second write.
+const alone = sideBySide('a member without a quorum that misses a file', 1)
+
+requiring(alone, 'removal of open files')(
+  'its votes on an instance that has not executed survive the loss of the file that held them',
+  () =>
+    withFolder(async (folder) => {
+      const ports = await freePorts(2)
+      const proxies = await Promise.all(ports.map((port) => TcpProxy.open(port)))
+      const optionsOf = (id: number) => ({
+        id,
+        peers: ports.map((port, peer) => `127.0.0.1:${peer === id ? port : proxies[peer]?.port}`),
+        requestTimeoutMs: 1000,
+      })
+      const data = join(folder, '0')
+      const [subject, peer] = await Promise.all([
+        Subject.open(data, optionsOf(0)),
+        Subject.open(`${data}1`, optionsOf(1)),
+      ])
+      try {
+        await Promise.all([subject.replica.ready(), peer.replica.ready()])
+        for (const proxy of proxies) proxy.shut()
+        const votes = ({ replica }: Subject) => {
+          const { instances } = requestsOf(replica)
+          const steps = Array.from({ length: 10 }, (_, slot) => instances.account(0, slot + 1)?.events ?? [])
+          return steps
+            .flat()
+            .filter(({ commands }) => commands > 0)
+            .map(({ slot }) => slot)
+        }
+        for (const count of [1, 2]) {
+          subject.replica.propose(LARGE).catch(() => {})
+          await until(() => new Set(votes(subject)).size === count, 'the vote')
+        }
+        await until(() => readdirSync(join(data, 'journal')).includes('3'), 'the second file of the journal')
+        remove(join(data, 'journal/1'))
+        await until(() => subject.isRepaired, 'the repair')
+        const [before, copy] = [new Set(votes(subject)), copyOf(data)]
+        await subject.replica.close()
+        const restarted = await Subject.open(copy, optionsOf(0))
+        const after = new Set(votes(restarted))
+        await restarted.replica.close()
+        assert.equal([...after], [...before])
+      } finally {
+        await Promise.all([subject.replica.close(), peer.replica.close(), ...proxies.map((proxy) => proxy.close())])
       }
-      for (const count of [1, 2]) {
-        subject.replica.propose(LARGE).catch(() => {})
-        await until(() => new Set(votes(subject)).size === count, 'the vote')
-      }
-      await until(() => readdirSync(join(data, 'journal')).includes('3'), 'the second file of the journal')
-      remove(join(data, 'journal/1'))
-      await until(() => subject.isRepaired, 'the repair')
-      const [before, copy] = [new Set(votes(subject)), copyOf(data)]
-      await subject.replica.close()
-      const restarted = await Subject.open(copy, optionsOf(0))
-      const after = new Set(votes(restarted))
-      await restarted.replica.close()
-      assert.equal([...after], [...before])
-    } finally {
-      await Promise.all([subject.replica.close(), peer.replica.close(), ...proxies.map((proxy) => proxy.close())])
-    }
-  }))
+    }),
+)
 
 suite.run()
+alone.run()
