@@ -342,6 +342,7 @@ export class Reads implements TurnPart {
   run(budget: Budget): void {
     while (this.pending && !budget.spent) {
       const group = this.#ready[this.#next++] as ReadGroup
+      if (group.open && group.requester.account?.isClosed === true) this.#refuse(group, GONE.code, GONE.message)
       if (!group.open || group.room?.isWaiting === true) continue
       const { bytes, reads, ends, respond } = group
       const count = ends === null ? this.#countInOrder(group) : this.#countAtomic(group, ends)

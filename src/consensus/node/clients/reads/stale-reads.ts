@@ -67,8 +67,7 @@ export class StaleReads implements TurnPart {
     while (this.#granted.length > 0 && !budget.spent) {
       const group = this.#granted.shift() as ReadGroup
       this.#large.close(group)
-      if (group.requester.account?.isClosed === true) group.respond(GONE)
-      else this.#serve(group)
+      this.#serve(group)
     }
     for (const group of this.#waiting.groups) {
       if (budget.spent) break
@@ -81,6 +80,7 @@ export class StaleReads implements TurnPart {
   }
 
   #serve(read: StaleRead): void {
+    if (read.requester.account?.isClosed === true) return read.respond(GONE)
     const { budget } = this.#options
     let response: GroupResponse | null = null
     budget.resume()

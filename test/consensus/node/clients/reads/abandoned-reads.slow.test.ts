@@ -2,11 +2,12 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
-import { whenSettled } from '../../../../../src/consensus/node/base/requests.ts'
+import { type Respond, whenSettled } from '../../../../../src/consensus/node/base/requests.ts'
+import type { Account } from '../../../../../src/consensus/node/flow/memory-budget.ts'
 import { getCommand, putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { type Site, withSites } from '../../../../support/sites/sites.ts'
 
-const test = suite('reads in the log for which no client waits')
+const test = suite('reads for which no client waits')
 
 const { applied, crowded } = Status
 const COMMANDS = [getCommand('k'), putCommand('k', 'v')]
@@ -43,6 +44,23 @@ test('only the read of a closed connection is skipped, whether or not its batch 
     await Promise.all(sites.map(contend))
     assert.ok(sites.some(({ runner }) => runner.metrics.forwardedCommands > 0))
   }))
+
+for (const mode of ['stale', 'linearizable'] as const) {
+  test(`the waiting ${mode} reads of a closed connection are refused, and not applied`, () =>
+    withSites(async ({ sites: [site] }) => {
+      await site.redis().call('set', 'k', 'v'.repeat(1e6))
+      const { requests, shared } = site.runner
+      const [leaves, stays] = [shared.memoryBudget.open(), shared.memoryBudget.open()]
+      const read = (account: Account) =>
+        new Promise((resolve) => {
+          const respond: Respond = (response) => resolve(response.outcome === 'done' ? 'done' : response.code)
+          requests.route(encodeGroup([getCommand('k')]), mode, respond, '', { acceptsLargeReplies: false, account })
+        })
+      const outcomes = [...Array(100).fill(leaves), stays].map(read)
+      leaves.close()
+      assert.equal((await Promise.all(outcomes)).slice(50), [...Array(50).fill('closed'), 'done'])
+    }))
+}
 
 test('a read is skipped after its timeout', () =>
   withSites(
