@@ -1,7 +1,7 @@
 import { COMMAND_WORK } from '../../execution/batch-execution.ts'
 import { Contender } from './fair-queue.ts'
 import type { Scheduler } from './scheduler.ts'
-import { LIGHT_WORK, MIN_QUANTUM_WORK, UNIT_NS } from './work.ts'
+import { LIGHT_WORK, UNIT_NS } from './work.ts'
 
 /** More requests in one iteration make a connection heavy, because a refusal takes time but is never in flight. */
 const LIGHT_REQUESTS = 8
@@ -106,7 +106,7 @@ export class Flow {
     this.#isHeavy = this.#flightWork + contender.inputWork > LIGHT_WORK || this.#recentRequests > LIGHT_REQUESTS
     if (this.#isHeavy) return this.#scheduler.ask(contender, bytes, onQuantum)
     if (contender.onQuantum !== null) this.cancel()
-    return MIN_QUANTUM_WORK
+    return this.#scheduler.lightQuantumWork
   }
 
   /** Gives up the place in the queue, if the connection has one. */

@@ -3,7 +3,7 @@ import { AcceptDebt } from './accept-priority.ts'
 import { Scarcity } from './backpressure.ts'
 import { type Contender, FairQueue, MAX_WAIT_MS, type Reason } from './fair-queue.ts'
 import { RestingTasks } from './rests.ts'
-import { MIN_QUANTUM_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from './work.ts'
+import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from './work.ts'
 
 /** The quantum of a connection without competitors. */
 const MAX_QUANTUM_WORK = 8 << 20
@@ -41,6 +41,11 @@ export class Scheduler {
   readonly newcomerWork: Map<string, number> = new Map()
   /** The part of {@link heavyWork} that consists of reads, which wait for no disk. The flows maintain it. */
   readWork = 0
+  /**
+   * The quantum of a light connection. Its input may hold more commands than its size suggests, and is then best kept
+   * in one group. After a slice of such groups, the next ones of the iteration are cut. Only this class changes it.
+   */
+  lightQuantumWork: number = MIN_QUANTUM_WORK
   readonly #clock: LoopClock
   readonly #queue = new FairQueue()
   readonly #acceptDebt: AcceptDebt
@@ -49,6 +54,8 @@ export class Scheduler {
   #lightWork = 0
   /** The work of the quanta since the last slice began. */
   #spentWork = 0
+  /** The work of the requests since then that were taken for light, and were not. */
+  #misjudgedWork = 0
   /** When the last slice began; and the time and the idle time at the last quantum. All are in ms. */
   #sliceMs = 0
   #quantumMs = 0
@@ -118,7 +125,12 @@ export class Scheduler {
     contender.heavyWork += heavyWork
     this.#heavyWork += heavyWork
     this.#lightWork += work - heavyWork
-    if (heavyWork > 0) this.#queue.submitted(contender, heavyWork)
+    if (heavyWork > 0) return this.#queue.submitted(contender, heavyWork)
+    if (work <= LIGHT_WORK) return
+    this.#misjudgedWork += work
+    if (this.#misjudgedWork < SLICE_WORK) return
+    this.lightQuantumWork = LIGHT_WORK
+    this.#schedule()
   }
 
   /**
@@ -196,7 +208,8 @@ export class Scheduler {
     if (this.scarcity.isScarce && mayWait) return clock.after(SLICE_MS, this.#runSlice)
     if (this.#acceptDebt.update(nowMs) && mayWait) return clock.soon(this.#runSlice)
     this.#sliceMs = nowMs
-    this.#spentWork = 0
+    this.#spentWork = this.#misjudgedWork = 0
+    this.lightQuantumWork = MIN_QUANTUM_WORK
     if (this.first.run()) this.#acceptDebt.incur()
     this.#refuseLate(nowMs)
     const isBlocked = !this.#runQuanta(nowMs)

@@ -4,7 +4,7 @@ import { Contender, FairQueue } from '../../../../src/consensus/node/flow/fair-q
 import { Flow } from '../../../../src/consensus/node/flow/flow.ts'
 import { MemoryBudget } from '../../../../src/consensus/node/flow/memory-budget.ts'
 import { Scheduler } from '../../../../src/consensus/node/flow/scheduler.ts'
-import { MIN_QUANTUM_WORK, SLICE_WORK } from '../../../../src/consensus/node/flow/work.ts'
+import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_WORK } from '../../../../src/consensus/node/flow/work.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { withholdQuanta } from '../../../support/quanta.ts'
 
@@ -387,6 +387,24 @@ test('the room in the queue of writes limits the size of a quantum, and not its 
   charge(10)
   const quanta = [loader, worker].map((flow) => Math.round(flow.ask(300 * 50, () => {}, 50) / MIN_QUANTUM_WORK))
   assert.ok(quanta[0] === 2 && (quanta[1] as number) >= 50, `quanta of ${quanta} ms`)
+})
+
+test('after a slice of requests that were taken for light, light connections get only a light quantum', async () => {
+  const { time, budget } = setUp()
+  /** Its first input looks like a few commands, but fills its quantum. */
+  const newcomer = () => {
+    const { flow } = budget.open()
+    const work = flow.ask(4000, () => assert.unreachable())
+    flow.submitted(4000, Math.floor((work - 4000) / 1024))
+    return work
+  }
+  const quanta = Array.from({ length: 100 }, newcomer)
+  assert.equal(
+    [quanta[0], quanta[10], quanta[11], quanta[99]],
+    [MIN_QUANTUM_WORK, MIN_QUANTUM_WORK, LIGHT_WORK, LIGHT_WORK],
+  )
+  await time.run(time.now + 1)
+  assert.is(newcomer(), MIN_QUANTUM_WORK, 'the next iteration starts afresh')
 })
 
 test.run()
