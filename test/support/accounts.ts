@@ -13,8 +13,9 @@ export function openAccounts({ id, shared, member }: EpochRunner): string[] {
   const { runningWork, waitingBytes } = member.proposals.load
   const [uploadBytes, grantedBytes] = [budget.uploads.bytes, member.grants.reservedBytes]
   const { heavyWork } = budget.scheduler
+  const { spareWork, retrialWork } = member.proposals.allowances.workShares
   const all = { budgetUsedBytes, budgetWaiting, uploadBytes, grantedBytes, heavyWork, runningWork, waitingBytes }
-  return Object.entries(all)
+  return Object.entries({ ...all, spareWork, retrialWork })
     .filter(([, amount]) => amount !== 0)
     .map(([name, amount]) => `${name} of replica ${id}: ${amount}`)
 }

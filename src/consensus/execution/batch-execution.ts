@@ -194,13 +194,16 @@ export class BatchExecution {
   /**
    * @param majority the size of a majority of the members
    * @param reconfigure called when a membership change executes; returns whether it takes effect
+   * @param own see `GroupAccount.own`
    */
   constructor(
     machine: StateMachine,
     sessions: SessionRegistry,
     majority: number,
     reconfigure: (membership: Uint8Array) => boolean,
+    own?: GroupAccount['own'],
   ) {
+    this.#account.own = own
     this.#machine = machine
     this.#sessions = sessions
     this.#majority = majority
@@ -498,7 +501,7 @@ export class BatchExecution {
   /** Returns false if the write was rolled back. It has then either halted the group or set {@link #exceeded}. */
   #applyTo(result: ResultBuffer): boolean {
     const account = this.#account
-    result.allow(account.forWrite(this.#machine.sizes?.liveBytes ?? 0), false, account.total.work)
+    result.allow(account.forWrite(this.#machine.sizes?.liveBytes ?? 0), false, account.maxWork)
     callApply(this.#machine, this.#bytes, this.#group.commandStart, this.#group.commandEnd, result)
     const { work, excess } = result
     this.#work += work

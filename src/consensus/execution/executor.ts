@@ -4,7 +4,7 @@ import type { Engine, Vector } from '../../core/engine/engine.ts'
 import { assert } from '../../core/protocol/assert.ts'
 import type { ExecutedView } from '../../core/protocol/handle.ts'
 import type { Batch } from '../../core/protocol/messages.ts'
-import type { GroupReports, Overrun } from './allowance.ts'
+import type { CommandLimits, GroupReports, Overrun } from './allowance.ts'
 import {
   BatchExecution,
   type Budget,
@@ -33,6 +33,8 @@ interface ExecutorOptions {
   readonly sessionLimits?: SessionLimits
   /** Counts the commands from clients of this replica that exceeded a limit. */
   readonly exceeded?: ExceededCounts
+  /** Holds the limits of this replica, which its reads have even in a small trial. Default: those of their group. */
+  readonly maxAllowances?: { readonly limits: CommandLimits }
   /** Tells whether large results may be built now. By default they may. */
   readonly replyRoom?: ReplyRoom
   /** The sessions that belong to the machine's current state. Default: none. */
@@ -133,9 +135,8 @@ export class Executor {
     this.sessions = options.sessions ?? new SessionRegistry(options.sessionLimits)
     this.#snapshotHash = new SnapshotHash(options.machine, (error) => options.onSnapshotError?.(error))
     const majority = Math.floor(options.engine.replicas / 2) + 1
-    this.#batch = new BatchExecution(options.machine, this.sessions, majority, (membership) =>
-      this.#reconfigure(membership),
-    )
+    const reconfigure = (membership: Uint8Array) => this.#reconfigure(membership)
+    this.#batch = new BatchExecution(options.machine, this.sessions, majority, reconfigure, options.maxAllowances)
     if (options.replyRoom !== undefined) this.#batch.reads.room = options.replyRoom
     this.#batch.onOverrun = options.onOverrun
     this.#batch.hasWaiter = (group) => options.hasWaiter?.((this.#current as CurrentInstance).slot, group) !== false

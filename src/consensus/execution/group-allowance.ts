@@ -9,6 +9,7 @@ import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../c
 import {
   type Allowance,
   type ChainStep,
+  type CommandLimits,
   type Excess,
   type GroupAllowance,
   type Halt,
@@ -120,7 +121,7 @@ export class ReusedAllowance implements GroupAllowance {
 const WORK_SHARE = 3 / 4
 
 /** The fraction that a write gets in a trial. That much is wasted on a write that needs more, and is resent. */
-const TRIAL_SHARE = 1 / 5
+export const TRIAL_SHARE: number = 1 / 5
 
 /** A write with up to this much work, in ns, delays other clients less than its second attempt would. */
 const MIN_TRIAL_WORK = 100_000
@@ -129,7 +130,7 @@ const MIN_TRIAL_WORK = 100_000
 const CREDIT_FACTOR = 6
 
 /** The trial and the credit grow with the limit only up to this one, in ns. Unlike a default, it is in the format. */
-const MAX_BASE_WORK = 325e6
+export const MAX_BASE_WORK = 325e6
 
 function trialWork(maxWork: number): number {
   return Math.min(Math.max(TRIAL_SHARE * Math.min(maxWork, MAX_BASE_WORK), MIN_TRIAL_WORK), maxWork)
@@ -144,6 +145,10 @@ const UNLIMITED_GROUP: GroupAllowance = new ReusedAllowance()
  */
 export class GroupAccount {
   total: GroupAllowance = UNLIMITED_GROUP
+  /** Holds the current limits of this replica. Without it, those of each group apply. */
+  own: { readonly limits: CommandLimits } | undefined
+  /** The work limit in ns, for reads and diagnostics. A trial may have less, which concerns only its writes. */
+  maxWork = NO_LIMITS.work
   /** The limit on the results of the group's writes, and separately on those of its reads. It always applies. */
   maxResultBytes = MAX_GROUP_RESULT_BYTES
   /** The size of the largest result that the next write may return. */
@@ -164,6 +169,8 @@ export class GroupAccount {
 
   beginGroup(allowance: GroupAllowance | null, liveBytes: number): void {
     this.total = allowance ?? UNLIMITED_GROUP
+    const ownMs = this.total.isTrial ? (this.own?.limits.maxCommandWorkMs ?? 0) : 0
+    this.maxWork = Math.max(this.total.work, 1e6 * ownMs)
     this.maxResultBytes = allowance?.reply ?? MAX_GROUP_RESULT_BYTES
     this.#work = this.writtenBytes = this.#readWork = 0
     this.#firstLiveBytes = liveBytes
@@ -241,14 +248,14 @@ export class GroupAccount {
 
   /** Whether another read may start. Reads have a separate limit, so that they cannot block the replica for long. */
   get mayRead(): boolean {
-    return this.#readWork < this.total.work
+    return this.#readWork < this.maxWork
   }
 
   /** Returns the allowance of the next read, which does not depend on the writes. It is valid until the next call. */
   forRead(): Allowance {
-    const { work, memory, reply, isReplyFinal } = this.total
+    const { memory, reply, isReplyFinal } = this.total
     const next = this.#next
-    next.work = work
+    next.work = this.maxWork
     next.memory = memory
     // A result that does not fit into what is left of the response is omitted, and the client can repeat the read.
     next.reply = isReplyFinal ? reply : NO_LIMITS.reply

@@ -339,6 +339,7 @@ export class Member implements ServingParts, LongCommandListener {
       executed: this.core.executed,
       ownRow: row,
       exceeded: maxAllowances.exceeded,
+      maxAllowances,
       replyRoom: memoryBudget,
       ...(options.sessionLimits === undefined ? {} : { sessionLimits: options.sessionLimits }),
       ...(sessions === null ? {} : { sessions }),

@@ -51,10 +51,10 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
 export class Proposals implements TurnPart {
   readonly proposer: Proposer
   readonly responses: Responses
+  readonly allowances: AttemptAllowances
   readonly #options: ProposalsOptions
   readonly #group = new GroupReader()
   readonly #queue: BatchQueue
-  readonly #allowances: AttemptAllowances
   readonly #resends: Resends
 
   constructor(options: ProposalsOptions) {
@@ -65,7 +65,7 @@ export class Proposals implements TurnPart {
       exceeded: maxAllowances.exceeded,
       executed: (queued, results, reports, nowMs) => this.#executed(queued, results, reports, nowMs),
       lost: (entry, response) => {
-        this.#allowances.release(entry, 0)
+        this.allowances.release(entry, 0)
         this.#resends.giveUp(entry, response)
       },
     })
@@ -80,11 +80,12 @@ export class Proposals implements TurnPart {
       roundTripMs: peers.floorMs,
       syncMs: this.proposer.syncTime.ms,
     })
-    this.#allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants, options.workCredit)
+    this.allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants, options.workCredit)
     this.#resends = new Resends({
       ...options,
       maxAllowances,
       memoryBudget,
+      workShares: this.allowances.workShares,
       attempt: (entry, group) => this.#attempt(entry, group),
       settle: (entry, response) => {
         this.responses.settle(entry, response)
@@ -129,7 +130,7 @@ export class Proposals implements TurnPart {
     if (key !== null) this.responses.joinable.set(key, entry)
     if (isDue || prepared.kind !== GroupKind.commands) this.#queue.add(entry, prepared, group.length, null)
     else if (place === undefined || this.#resends.admit(entry, place, prepared, group.length)) {
-      this.#queue.add(entry, prepared, group.length, this.#allowances.of(entry, prepared, group.length))
+      this.#queue.add(entry, prepared, group.length, this.allowances.of(entry, prepared, group.length))
     } else this.#resends.hold(entry, this.#queue.withdraw(group.length))
     if (hasOwnBatch) this.#queue.close()
   }
@@ -138,7 +139,7 @@ export class Proposals implements TurnPart {
   #attempt(entry: Entry, group: Uint8Array): boolean {
     const prepared = this.#queue.prepare(group, this.#options.clock.now(), true)
     this.#check(prepared, group.length, false, entry.place)
-    const allowance = this.#allowances.of(entry, prepared, group.length)
+    const allowance = this.allowances.of(entry, prepared, group.length)
     if (allowance === null) this.#queue.drop()
     else this.#queue.add(entry, prepared, group.length, allowance)
     return allowance !== null
@@ -207,7 +208,7 @@ export class Proposals implements TurnPart {
       const size = groupSize(batch.commands, groupAt)
       const growth = growths[i] ?? 0
       const halt = halts.size === 0 ? undefined : halts.get(i)
-      this.#allowances.release(entry, growth)
+      this.allowances.release(entry, growth, halt)
       entry.requester.account?.flow.metered(works[i] ?? 0, counts[i] ?? 0)
       if (entry.requester.profiles !== undefined) entry.addProfiles(profiles[i] ?? [])
       if (entry.remainder === null && halt === undefined) {
@@ -258,7 +259,7 @@ export class Proposals implements TurnPart {
       let at = 0
       for (const entry of entries) {
         const end = ofClients ? at + groupSize(batch.commands, at) : at
-        this.#allowances.release(entry, 0)
+        this.allowances.release(entry, 0)
         yield [
           entry,
           ofClients ? (entry.remainder?.next() ?? withoutAllowance(batch.commands.subarray(at, end))) : null,

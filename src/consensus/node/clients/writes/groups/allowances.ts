@@ -1,4 +1,4 @@
-import type { GroupAllowance } from '../../../../execution/allowance.ts'
+import type { GroupAllowance, Halt } from '../../../../execution/allowance.ts'
 import { ReusedAllowance } from '../../../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import type { MaxAllowances } from '../../../base/max-allowances.ts'
@@ -6,6 +6,7 @@ import type { WorkCredit } from '../../../base/work-credit.ts'
 import type { MemoryBudget } from '../../../flow/memory-budget.ts'
 import type { Entry } from './entry.ts'
 import { type GrowthGrants, UNLIMITED_GRANT } from './memory-limit.ts'
+import { WorkShares } from './work-shares.ts'
 
 /** The grants of a replica without a memory limit. */
 const UNLIMITED_GROWTH: GrowthGrants = { grant: () => UNLIMITED_GRANT, release: () => {} }
@@ -17,6 +18,7 @@ function usualGrowth(bytes: number, commands: number): number {
 
 /** Chooses the allowance of each attempt to execute a group. A result is valid until the next call. */
 export class AttemptAllowances {
+  readonly workShares = new WorkShares()
   readonly #max: MaxAllowances
   readonly #memory: MemoryBudget
   readonly #wake: () => void
@@ -43,7 +45,8 @@ export class AttemptAllowances {
    * Returns the allowance for the next attempt of an entry, which has this size. Returns null if the attempt must wait
    * for room, which a first one never does.
    */
-  of(entry: Entry, { count, writeCommands }: PreparedGroup, bytes: number): GroupAllowance | null {
+  of(entry: Entry, group: PreparedGroup, bytes: number): GroupAllowance | null {
+    const { count, writeCommands } = group
     const { requester, remainder, stream } = entry
     if (remainder?.lacksReplyRoom === true && entry.room === null) {
       entry.room = this.#memory.reserveReply(this.#wake, requester.account)
@@ -58,8 +61,8 @@ export class AttemptAllowances {
     const { work, memory, reply } = this.#max.of(requester)
     const resultBytes = remainder?.results.bytes ?? 0
     const allowance = this.#allowance
-    allowance.work = work
-    allowance.isTrial = remainder?.isExpensive !== true
+    allowance.work = this.workShares.reserve(entry, group, bytes, work)
+    allowance.isTrial = !entry.isExpensive
     allowance.hasWorkCredit = !allowance.isTrial && this.#workCredit?.waitMs === 0
     allowance.memory = memory
     allowance.reply = reply - resultBytes
@@ -81,9 +84,10 @@ export class AttemptAllowances {
     this.#allowance.isReplyFinal = false
   }
 
-  /** Ends the current attempt of an entry, which has caused this net growth. */
-  release(entry: Entry, growth: number): void {
+  /** Ends the current attempt of an entry, which has caused this net growth, and may have halted. */
+  release(entry: Entry, growth: number, halt?: Halt): void {
     const { grant, requester } = entry
+    this.workShares.release(entry, halt)
     entry.grant = null
     entry.releaseRoom()
     if (grant !== null) this.#grants.release(grant, growth, requester)

@@ -26,6 +26,16 @@ export class Entry {
   late: Respond[] | null = null
   /** The growth that is reserved for the current attempt. */
   grant: Grant | null = null
+  /** Whether the group has halted for lack of work, and needs more than a trial. Its commands then get the maximum. */
+  isExpensive = false
+  /** The work that its next trial needs after a halt, in ns; 0 if none was too small. */
+  neededWork = 0
+  /** The work of its last trial in ns, if `WorkShares` has chosen it, and the part that its writes could use. */
+  trialWork = Number.POSITIVE_INFINITY
+  usablePart = 1
+  /** What the current attempt has reserved of the `WorkShares`, in ns. */
+  spareWork = 0
+  retrialWork = 0
   /** What it holds of the memory budget: the room for a large reply, and after its execution its large results. */
   room: Room | null = null
   /** What is left of the group, if it has halted or waits for one that has; otherwise null. */
@@ -101,6 +111,10 @@ export class OpenStream {
   readonly credit = new ResendCredit(RESENDS)
   /** The growth that the last halted group lacked. The groups of one client tend to be alike. */
   likelyGrowth = 0
+  /** The group that has last reserved spare work for this stream. */
+  spareHolder: Entry | null = null
+  /** When the resends last made progress, in ms. */
+  progressMs = 0
   /** No parked group times out before this time, in ms, because the resends have made progress. */
   deadlineMs = 0
 

@@ -21,8 +21,6 @@ export class Remainder {
   lacksReplyRoom = false
   /** Whether the next command needs that growth from the workers' part of the reserve. */
   isMove = false
-  /** Whether the group has halted for lack of work. Its commands then get the maximum. */
-  isExpensive = false
   readonly #sessionId: Uint8Array
   readonly #first: number
   readonly #acknowledged: number
@@ -55,7 +53,6 @@ export class Remainder {
     if (halt?.reason === 'growth') this.neededGrowth = halt.needed
     if (halt?.reason !== 'order') this.lacksReplyRoom = halt?.reason === 'reply' || halt?.isLargeRead === true
     if (count > 0 || halt?.reason === 'growth') this.isMove = halt?.isMove === true
-    this.isExpensive ||= halt?.reason === 'work'
     if (halt?.reason !== 'order') this.#lastGrowth = Math.max(growth, 0)
     return this.#commands.slice(from, from + count).reduce((sum, { length }) => sum + LENGTH_BYTES + length, 0)
   }

@@ -10,14 +10,19 @@ import type { MemoryBudget } from '../../../flow/memory-budget.ts'
 import { less } from '../../../flow/miscounts.ts'
 import { type Entry, OpenStream } from './entry.ts'
 import { Remainder } from './remainder.ts'
+import type { WorkShares } from './work-shares.ts'
 
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
+
+/** A group waits for its share of work for this many request timeouts, as it would in the log behind long commands. */
+const SHARE_TIMEOUTS = 10
 
 export interface ResendsOptions {
   readonly requestTimeoutMs: number
   readonly maxAllowances: MaxAllowances
   readonly memoryBudget: MemoryBudget
   readonly sessions: Pick<SessionRegistry, 'isUsed'>
+  readonly workShares: Pick<WorkShares, 'admits'>
   /** Queues an attempt. Returns false if it must wait for room, and throws an `EpaxosError` if it is refused. */
   attempt(entry: Entry, group: Uint8Array): boolean
   /** Gives the clients of an entry their final response. */
@@ -38,13 +43,8 @@ export class Resends {
   parkedBytes = 0
   readonly #options: ResendsOptions
   readonly #streams = new Map<string, OpenStream>()
-  /** The streams that may have parked groups. */
+  /** The streams that may have parked groups. Those that wait for their share of work take turns in this order. */
   readonly #stalled = new Set<OpenStream>()
-  /**
-   * The expensive group whose attempt is in flight. There is one at a time, so that whatever arrives meanwhile is
-   * admitted before the next. They take turns in the order of {@link #stalled}.
-   */
-  #expensive: Entry | null = null
 
   constructor(options: ResendsOptions) {
     this.#options = options
@@ -102,7 +102,6 @@ export class Resends {
     { growth, halt }: { readonly growth: number; readonly halt: Halt | undefined },
     nowMs: number,
   ): void {
-    if (entry === this.#expensive) this.#expensive = null
     const isFirst = entry.remainder === null
     entry.remainder ??= new Remainder(new Uint8Array(group))
     entry.stream ??= streamOfOne(entry, group.length)
@@ -113,7 +112,10 @@ export class Resends {
     if (halt?.reason === 'closed') return this.#finish(entry, Status.deferred)
     if (halt !== undefined) this.counts[halt.reason]++
     if (halt?.reason === 'growth') stream.likelyGrowth = remainder.extraGrowth
-    if (bytes > 0 || (isFirst && halt?.reason !== 'order')) stream.deadlineMs = nowMs + this.#options.requestTimeoutMs
+    if (bytes > 0 || (isFirst && halt?.reason !== 'order')) {
+      stream.progressMs = nowMs
+      stream.deadlineMs = nowMs + this.#options.requestTimeoutMs
+    }
     if (remainder.count === 0) this.#finish(entry, Status.deferred, halt === undefined)
     else if (this.#isResponseFull(entry, halt)) this.#finish(entry, Status.deferred)
     else this.#park(entry)
@@ -121,7 +123,6 @@ export class Resends {
 
   /** Ends a group that will not go on here, with the response that it gets if none of it has executed. */
   giveUp(entry: Entry, response: GroupResponse): void {
-    if (entry === this.#expensive) this.#expensive = null
     if (entry.completed > 0 && response.outcome === 'refused') return this.#finish(entry, Status.deferred)
     this.#remove(entry, false)
     this.#options.settle(entry, response)
@@ -142,10 +143,12 @@ export class Resends {
 
   /** Ends the waiting groups that are past their deadline. No attempt of theirs is in flight, so none is unknown. */
   poll(nowMs: number): void {
+    const { requestTimeoutMs, workShares } = this.#options
     for (const entry of this.parked) {
       const stream = entry.stream as OpenStream
+      const mayWait = !workShares.admits(entry) && nowMs < stream.progressMs + (SHARE_TIMEOUTS - 1) * requestTimeoutMs
       // The memory budget ends its own waits, by disconnecting the clients that cause them.
-      if (entry.room?.isWaiting === true) stream.deadlineMs = nowMs + this.#options.requestTimeoutMs
+      if (mayWait || entry.room?.isWaiting === true) stream.deadlineMs = nowMs + requestTimeoutMs
       entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
       if (entry.deadlineMs <= nowMs) this.giveUp(entry, TIMED_OUT)
     }
@@ -170,7 +173,7 @@ export class Resends {
     const entry = stream.entries[stream.sent] as Entry
     // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
     const { signal, account } = entry.requester
-    const isGone = signal?.aborted || (account?.isClosed && entry.remainder?.lacksReplyRoom)
+    const isGone = signal?.aborted || (account?.isClosed && (entry.remainder?.lacksReplyRoom || entry.neededWork > 0))
     if (entry.waiters.length === 0 || isGone === true) this.giveUp(entry, TIMED_OUT)
     else if (!this.#hasPredecessor(stream, stream.sent)) this.#finish(entry, Status.deferred)
     else {
@@ -185,14 +188,13 @@ export class Resends {
 
   #attempt(stream: OpenStream, entry: Entry): boolean {
     const remainder = entry.remainder as Remainder
-    if (remainder.isExpensive && this.#expensive !== null) return false
+    if (!this.#options.workShares.admits(entry)) return false
     const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
     // The commands behind a move must not spend what it is granted.
     const count = remainder.isMove ? Math.min(paid, 1) : paid
     if (count === 0 || entry.room?.isWaiting === true) return false
     const group = remainder.next(count, entry.requester.stream === 'session' ? stream.acknowledged : 0)
     if (!this.#options.attempt(entry, group)) return false
-    if (remainder.isExpensive) this.#expensive = entry
     stream.credit.spend(group.length - remainder.headerBytes)
     this.#unpark(entry)
     entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
@@ -250,7 +252,7 @@ export class Resends {
       for (const other of stream.entries) if (other.isParked && other.first > entry.first) other.releaseRoom()
     }
     // A stream that has had its expensive attempt goes behind the others.
-    if (at === 0 && (entry.remainder as Remainder).isExpensive) this.#stalled.delete(stream)
+    if (at === 0 && entry.isExpensive) this.#stalled.delete(stream)
     this.#stalled.add(stream)
   }
 

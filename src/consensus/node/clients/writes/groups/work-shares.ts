@@ -1,0 +1,97 @@
+import type { Halt } from '../../../../execution/allowance.ts'
+import { COMMAND_WORK } from '../../../../execution/batch-execution.ts'
+import { MAX_BASE_WORK, TRIAL_SHARE } from '../../../../execution/group-allowance.ts'
+import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
+import { LIGHT_WORK, UNIT_NS } from '../../../flow/work.ts'
+import type { Entry, OpenStream } from './entry.ts'
+
+/** The spare work that first trials share, and the work of all retrials, as parts of the work limit. */
+const SPARE_PART = 3 / 2
+const RETRIALS_PART = 1 / 2
+
+/** A trial takes this part of the spare work that is left. Under a steady load, all trials then get about the same. */
+const TAKEN_PART = 1 / 4
+
+/** A trial allows this multiple of the work that is predicted. */
+const MARGIN = 2
+
+/** A retrial is this many times as large as the trial that was too small. */
+const RETRIAL_FACTOR = 8
+
+/**
+ * Bounds the work that the groups in flight can do beyond what the scheduler has predicted. No replica knows the cost
+ * of a write in advance, and once it is in the log, all replicas execute it before whatever arrives later.
+ *
+ * - A trial gets its predicted work, and a part of the spare work. It never waits, and a lone one gets the maximum.
+ * - A group that halts in a small trial gets a larger one. These retrials have their own share, and wait for it.
+ * - A group that halts in a full trial, or would need half of that share, is expensive. It gets the maximum, and one
+ *   is in flight at a time.
+ *
+ * The three kinds do not wait for each other, so expensive groups keep no modest one out. All amounts are in ns.
+ */
+export class WorkShares {
+  /** What the attempts in flight have reserved. Only this class changes it. */
+  spareWork = 0
+  retrialWork = 0
+  #expensive: Entry | null = null
+  /** The last work limit, as far as trials grow with it. */
+  #baseWork = MAX_BASE_WORK
+
+  /** Whether the next attempt of a halted group may be made now. */
+  admits({ isExpensive, neededWork }: Entry): boolean {
+    if (isExpensive) return this.#expensive === null
+    return neededWork === 0 || this.retrialWork < RETRIALS_PART * this.#baseWork
+  }
+
+  /** Returns the work for the next attempt of a group of this size, which holds its share until {@link release}. */
+  reserve(entry: Entry, { count, writeCommands }: PreparedGroup, bytes: number, maxWork: number): number {
+    const { requester, stream, isExpensive, neededWork } = entry
+    if (isExpensive) this.#expensive = entry
+    // Only the connections of the scheduler have a prediction. An embedding application bounds its own calls.
+    if (isExpensive || writeCommands === 0 || requester.account === undefined) return maxWork
+    this.#baseWork = Math.min(maxWork, MAX_BASE_WORK)
+    const extraWork = MARGIN * requester.account.flow.extraWork
+    const groupWork = MARGIN * (bytes + count * COMMAND_WORK) + count * extraWork
+    const predicted = UNIT_NS * (groupWork + (LIGHT_WORK + extraWork) / TRIAL_SHARE)
+    // A few writes cannot use the whole trial of their group.
+    const usable = Math.min(writeCommands * TRIAL_SHARE, 1)
+    let added = neededWork
+    if (neededWork > 0) entry.retrialWork = Math.ceil(usable * neededWork)
+    else {
+      if (stream !== null) this.#takeOver(stream, entry)
+      const left = Math.max(SPARE_PART * this.#baseWork - this.spareWork, 0)
+      added = this.spareWork === 0 ? maxWork : (TAKEN_PART * left) / usable
+      entry.spareWork = Math.ceil(usable * Math.min(added, this.#baseWork))
+    }
+    this.spareWork += entry.spareWork
+    this.retrialWork += entry.retrialWork
+    entry.usablePart = usable
+    entry.trialWork = Math.min(predicted + added, maxWork)
+    return entry.trialWork
+  }
+
+  /**
+   * A stream holds one part of the spare work for all its groups. Otherwise a shared connection across regions would
+   * get only small trials, and each halt would cost all its callers a round trip.
+   */
+  #takeOver(stream: OpenStream, entry: Entry): void {
+    const { spareHolder } = stream
+    stream.spareHolder = entry
+    if (spareHolder === null) return
+    this.spareWork -= spareHolder.spareWork
+    spareHolder.spareWork = 0
+  }
+
+  /** Ends the current attempt of an entry, which may have halted. */
+  release(entry: Entry, halt: Halt | undefined): void {
+    if (entry === this.#expensive) this.#expensive = null
+    this.spareWork -= entry.spareWork
+    this.retrialWork -= entry.retrialWork
+    entry.spareWork = entry.retrialWork = 0
+    if (halt?.reason !== 'work') return
+    const wanted = Math.max(RETRIAL_FACTOR * entry.trialWork, (MARGIN * halt.needed) / TRIAL_SHARE)
+    entry.neededWork = Math.min(wanted, this.#baseWork)
+    const isLarge = entry.usablePart * entry.neededWork > (RETRIALS_PART * this.#baseWork) / 2
+    entry.isExpensive ||= isLarge || entry.trialWork >= this.#baseWork || halt.isLargeRead === true
+  }
+}
