@@ -23,6 +23,51 @@ test('a fix takes effect at the upgrade, and can be rolled back until then', asy
   await cluster.close()
 })
 
+/** With this delay, an "hour" of the tests takes a second. */
+const DAY = { upgradeAfterMs: 24_000 }
+const hours = (count: number) => 1000 * count
+
+for (const replicas of [1, 3]) {
+  test(`with ${replicas} of them, replicas that restart several times a day upgrade after a day`, async () => {
+    const cluster = await testCluster({ machine: first, replicas, ...DAY })
+    await cluster.deploy(declared(PRICE))
+    const sinceMs = cluster.now
+    while (cluster.replica(0).machineVersion === 0 && cluster.now < sinceMs + hours(48)) {
+      await cluster.deploy(declared(PRICE))
+      await cluster.advance(hours(4))
+    }
+    const elapsedMs = cluster.now - sinceMs
+    assert.ok(elapsedMs >= hours(24) && elapsedMs < hours(40), `${elapsedMs} ms`)
+    await cluster.close()
+  })
+
+  test(`with ${replicas} of them, one replica that goes back to the old release begins the day anew`, async () => {
+    const cluster = await testCluster({ machine: first, replicas, ...DAY })
+    await cluster.deploy(declared(PRICE))
+    await cluster.advance(hours(15))
+    await cluster.deploy(first, [0])
+    await cluster.advance(hours(2))
+    await cluster.deploy(declared(PRICE))
+    await cluster.advance(hours(15))
+    assert.is(cluster.replica(0).machineVersion, 0)
+    await cluster.advance(hours(12))
+    assert.is(cluster.replica(0).machineVersion, 1)
+    await cluster.close()
+  })
+}
+
+test('a still newer version gets a day of its own', async () => {
+  const cluster = await testCluster({ machine: first, ...DAY })
+  for (const version of [1, 2]) {
+    await cluster.deploy(release(FIRST, version))
+    await cluster.advance(hours(15))
+  }
+  assert.is(cluster.replica(0).machineVersion, 0)
+  await cluster.advance(hours(12))
+  assert.is(cluster.replica(0).machineVersion, 2)
+  await cluster.close()
+})
+
 test('a retired command refuses from the upgrade on, and its code can be deleted after the checkpoint', async () => {
   const pricing = () => {
     throw Object.assign(new Error('use another command'), { code: 'retired' })

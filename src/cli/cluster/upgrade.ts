@@ -16,8 +16,8 @@ export const upgrade = {
   notes: [
     'First install the new binary and restart the replicas one at a time, waiting for each to become ready. Until',
     'you run this command, any replica can be rolled back to the old binary; afterwards none can. The cluster',
-    'upgrades automatically one day after the last restart, unless a replica has --upgrade-after never. Clients can',
-    'keep writing throughout.',
+    'upgrades automatically one day after all replicas first ran the new binary, unless one has',
+    '--upgrade-after never. Clients can keep writing throughout.',
     'Exit codes: 0 upgraded or already up to date, 1 a replica lacks the new binary, 2 usage error, 3 outcome',
     'unknown (retry), 4 no replica reachable, or request refused (not applied).',
   ].join('\n'),

@@ -141,6 +141,7 @@ export function createRunner(parts: ReplicaParts, failed: (error: Error) => void
     journal: disk?.journal ?? null,
     ...(disk !== null && {
       needs: disk.directory,
+      pendingUpgrade: disk.pendingUpgrade,
       directory: disk.directory.path,
       checkpoints: disk.checkpoints,
       openInitialState: disk.openInitialState,

@@ -3,6 +3,7 @@ import type { CheckpointStore } from '../storage/checkpoints.ts'
 import type { DataDirectory } from '../storage/directory.ts'
 import type { Journal, JournalKind } from '../storage/journal.ts'
 import { openCheckpoints } from '../storage/lmdb-checkpoints.ts'
+import { type PendingUpgradeStore, pendingUpgradeIn } from '../storage/pending-upgrade.ts'
 import { RequiredFiles } from '../storage/required-files.ts'
 import { DiskSpace } from '../storage/space.ts'
 import type { OpenInitialState } from './checkpoints/initial-state.ts'
@@ -28,6 +29,7 @@ export interface Disk {
   readonly space: Space & { readonly totalBytes: number }
   /** Absent for a directory in memory. */
   readonly files?: RequiredFiles
+  readonly pendingUpgrade: PendingUpgradeStore
   /** True if the directory has no journal values and no complete checkpoint. */
   readonly isNew: boolean
 }
@@ -47,7 +49,8 @@ export async function openDisk(directory: DataDirectory): Promise<Disk> {
     // A trimmed journal cannot be replayed on the initial state. If the removal fails, the next start repeats it.
     if (journal.first > 1) await rm(initialStatePath, { recursive: true, force: true }).catch(() => {})
     const openInitialState = () => openCheckpoints(initialStatePath)
-    return { directory, journal, checkpoints, openInitialState, space, files, isNew }
+    const pendingUpgrade = pendingUpgradeIn(directory.checkpointsPath)
+    return { directory, journal, checkpoints, openInitialState, space, files, pendingUpgrade, isNew }
   } catch (error) {
     for (const one of opened) await one.close()
     throw error

@@ -141,8 +141,9 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    */
   readonly checkpointBytesPerSecond?: number
   /**
-   * The time in ms after which the cluster upgrades automatically once all members support a newer cluster version.
-   * `Infinity` on any member disables automatic upgrades. Default 86,400,000 (a day).
+   * The time in ms after which the cluster upgrades automatically, from when all members first support a newer cluster
+   * version. Restarts do not reset it; a member with an older release does. All members must also have been up for the
+   * last hundredth of it. `Infinity` on any member disables automatic upgrades. Default 86,400,000 (a day).
    */
   readonly upgradeAfterMs?: number
   /**

@@ -19,6 +19,7 @@ import {
   storageError,
 } from './environment.ts'
 import { exists, makeDirectory, syncDirectory } from './files.ts'
+import { PENDING_UPGRADE_FILE } from './pending-upgrade.ts'
 
 /** The name prefix of an incomplete checkpoint. */
 const UNFINISHED = '.unfinished-'
@@ -38,7 +39,7 @@ export async function openCheckpoints(directory: string): Promise<CheckpointStor
     await loadLmdb()
     makeDirectory(path)
     const names = await readdir(path)
-    const unfinished = names.filter((name) => name.startsWith(UNFINISHED))
+    const unfinished = names.filter((name) => name.startsWith(UNFINISHED) && name !== PENDING_UPGRADE_FILE)
     await Promise.all(unfinished.map((name) => rm(join(path, name), { recursive: true })))
     // A process may have been killed after renaming a checkpoint but before the rename was durable.
     await syncDirectory(path)

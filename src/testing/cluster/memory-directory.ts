@@ -1,5 +1,6 @@
 import type { Disk } from '../../consensus/node/disk.ts'
 import type { IdentityFile, Owner } from '../../consensus/storage/directory.ts'
+import type { PendingUpgrade } from '../../consensus/storage/pending-upgrade.ts'
 import { INCARNATION_BYTES } from '../../core/codec/primitives/limits.ts'
 import { clusterVersionOf, maxClusterVersion, versionsOf } from '../../core/protocol/cluster-version.ts'
 import type { Random } from '../base/random.ts'
@@ -25,6 +26,7 @@ export class MemoryDirectory {
   #initialState: MemoryCheckpoints
   /** Null until the first start. */
   #identity: { owner: IdentityFile } | null = null
+  #pendingUpgrade: PendingUpgrade | null = null
 
   constructor(time: DemandTime, random: Random) {
     this.#random = random
@@ -44,6 +46,12 @@ export class MemoryDirectory {
       checkpoints,
       openInitialState: async () => initialState.open(),
       space: SPACE,
+      pendingUpgrade: {
+        read: () => this.#pendingUpgrade,
+        write: (pending) => {
+          this.#pendingUpgrade = pending
+        },
+      },
       isNew: journal.last === 0 && checkpoints.complete.length === 0,
     }
   }

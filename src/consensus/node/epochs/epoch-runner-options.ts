@@ -6,6 +6,7 @@ import type { Shares } from '../../../core/protocol/messages.ts'
 import type { CommandLimits } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
+import type { PendingUpgradeStore } from '../../storage/pending-upgrade.ts'
 import type { RequiredFiles } from '../../storage/required-files.ts'
 import type { Identity, Transport } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
@@ -39,6 +40,8 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly ownShares?: Shares
   /** The delay of an automatic upgrade after all members support a newer version; a day by default. */
   readonly upgradeAfterMs?: number
+  /** Where that delay is counted across restarts; only in memory if absent. */
+  readonly pendingUpgrade?: PendingUpgradeStore
   /** Creates the engine for a later epoch; the first one uses `engine`. */
   readonly makeEngine?: (members: Membership) => Promise<Engine>
 }

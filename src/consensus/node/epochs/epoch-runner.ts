@@ -108,7 +108,7 @@ export class EpochRunner {
     this.reconfiguration = reconfiguration
     const known = knownTo(identity)
     const { needs = { requiredVersion: known, raiseVersion: async () => {} } } = options
-    this.upgrade = new Upgrade({ node, cluster, reconfiguration, known, needs, afterMs, clock, logger })
+    this.upgrade = new Upgrade({ ...options, node, cluster, reconfiguration, known, needs, afterMs })
     this.#links = new EpochLinks({ ...options, ...this.shared, node, cluster, reconfiguration, upgrade: this.upgrade })
     const { files } = options
     this.fileWatch = files === undefined ? null : new FileWatch({ files, node, clock, logger, failed: this.#abort })

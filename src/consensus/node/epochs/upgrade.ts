@@ -9,11 +9,11 @@ import {
 import type { MemberInfo } from '../../../core/protocol/membership.ts'
 import { MessageType } from '../../../core/protocol/messages.ts'
 import { type Clock, pause } from '../../base/clock.ts'
-import type { Logger } from '../base/logger.ts'
 import { isSuperseded } from '../member/epoch-end.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
 import type { Reconfiguration } from './reconfiguration.ts'
+import { UpgradeTimer, type UpgradeTimerOptions } from './upgrade-timer.ts'
 
 /** The cluster version that a binary must support to open the data directory of this replica. */
 export interface RequiredVersion {
@@ -25,17 +25,14 @@ export interface RequiredVersion {
   raiseVersion(version: ClusterVersion): Promise<void>
 }
 
-export interface UpgradeOptions {
+export interface UpgradeOptions extends UpgradeTimerOptions {
   readonly node: NodeState
   readonly cluster: ClusterView
   readonly reconfiguration: Pick<Reconfiguration, 'change'>
   /** The highest version that the binary of this replica supports. */
   readonly known: ClusterVersion
   readonly needs: RequiredVersion
-  /** How long all members must support a newer version before the automatic upgrade. */
-  readonly afterMs: number
   readonly clock: Clock
-  readonly logger: Logger
 }
 
 const POLL_MS = 1000
@@ -56,16 +53,17 @@ export class Upgrade {
   readonly #options: UpgradeOptions
   /** The versions that other members have confirmed as required. They never decrease. */
   readonly #needed = new Map<number, ClusterVersion>()
-  /** Since when all members support a newer version, in ms; null if they do not. */
-  #knownSinceMs: number | null = null
+  readonly #timer: UpgradeTimer
   #retryMs = 0
   #stop = () => {}
 
   constructor(options: UpgradeOptions) {
     this.#options = options
+    this.#timer = new UpgradeTimer(options)
   }
 
   start(): void {
+    this.#resetIfOpposed()
     this.#stop = this.#options.clock.every(POLL_MS, () => this.#poll())
   }
 
@@ -159,18 +157,30 @@ export class Upgrade {
     return id === node.identity.id ? needs.requiredVersion : (this.#needed.get(id) ?? node.members.clusterVersion)
   }
 
+  /** Ends the count if a member, even one that is down now, runs an older binary or disables automatic upgrades. */
+  #resetIfOpposed(): void {
+    const { pending } = this.#timer
+    if (pending === null) return
+    const { node, cluster } = this.#options
+    const reports = (node.identity.members?.members ?? []).map(({ id }) => cluster.reportOf(id))
+    const isOpposed = reports.some((one) => one?.autoUpgrade === false || !supports(one?.known ?? pending, pending))
+    if (isOpposed) this.#timer.reset()
+  }
+
   #poll(): void {
-    const { node, cluster, needs, afterMs, clock, logger } = this.#options
-    if (node.notReady !== null) return
+    const { node, cluster, needs, clock, logger } = this.#options
+    const timer = this.#timer
+    this.#resetIfOpposed()
+    if (node.notReady !== null) return timer.interrupt()
     const { clusterVersion: version, members: all } = node.members
     if (!isSameClusterVersion(needs.requiredVersion, version)) this.#notify()
+    if (timer.pending !== null && supports(version, timer.pending)) timer.reset()
     const nowMs = clock.now()
     const { highest } = this
     const isHigher = !isSameClusterVersion(highest, version)
     const isUnanimous = this.lacking.length === 0 && all.every(({ id }) => cluster.reportOf(id)?.autoUpgrade ?? true)
-    if (!isHigher || !isUnanimous) this.#knownSinceMs = null
-    else this.#knownSinceMs ??= nowMs
-    if (this.#knownSinceMs === null || nowMs - this.#knownSinceMs < afterMs || nowMs < this.#retryMs) return
+    if (!isHigher || !isUnanimous) return timer.interrupt()
+    if (!timer.count(highest) || nowMs < this.#retryMs) return
     this.#retryMs = nowMs + RETRY_MS
     logger.info(highest, 'starting an automatic upgrade: all members support a newer cluster version')
     this.run(false).catch((error) => {
