@@ -104,7 +104,7 @@ const LAYERS = {
   'tools/playground/page': [[...PLAYGROUND, 'tools/playground/chapters'], ['epaxos:old-core']],
 
   // Browser bundlers replace `ws` with an empty module.
-  client: [[...consensus('execution', 'transport'), ...CODECS, 'store'], ['ws']],
+  client: [[...consensus('execution', 'transport', 'tls/host-check.ts'), ...CODECS, 'store'], ['ws']],
 
   server: [[]],
   'server/outages.ts': [['consensus/transport', 'consensus/node/base'], NODE],

@@ -1,4 +1,5 @@
 import { assertNames } from '../consensus/execution/arguments.ts'
+import { checkServerIdentity } from '../consensus/tls/host-check.ts'
 import { systemSchedule } from '../consensus/transport/backoff.ts'
 import { type NetLookup, netLookup, Resolver } from '../consensus/transport/resolver.ts'
 import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
@@ -35,6 +36,7 @@ const NODE_OPTIONS = {
   perMessageDeflate: false,
   skipUTF8Validation: true,
   followRedirects: false,
+  checkServerIdentity,
   maxPayload: MAX_FRAME_BYTES,
   generateMask: (mask: Uint8Array) => mask.fill(0, 0, 4),
   // If a name has several addresses, the next one is tried after this time: a replica may be far away.

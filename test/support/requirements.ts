@@ -6,7 +6,7 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
-import { availableParallelism, tmpdir } from 'node:os'
+import { availableParallelism, networkInterfaces, tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { findFlatc } from '../../scripts/flatc.mjs'
 import { redisBinary } from '../server/redis/real-redis.ts'
@@ -38,6 +38,7 @@ export const NCHAN_MODULE = '/usr/lib/nginx/modules/ngx_nchan_module.so'
 const PROBES: Readonly<Record<string, () => boolean>> = {
   '/proc': () => existsSync('/proc/self/stat'),
   Linux: () => process.platform === 'linux',
+  IPv6: () => Object.values(networkInterfaces()).some((all) => all?.some(({ address }) => address === '::1')),
   'four cores': () => availableParallelism() >= 4,
   'removal of open files': () => process.platform !== 'win32',
   Kvrocks: () => existsSync(KVROCKS),

@@ -3,6 +3,7 @@ import { type ClientRequest, request as httpRequest, type IncomingMessage } from
 import { buffer } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { readPem } from '../../consensus/tls/certificate.ts'
+import { checkServerIdentity } from '../../consensus/tls/host-check.ts'
 import { CommandError, ErrorCode, reasonOf } from '../../core/base/errors.ts'
 import { CommandExit, commandExit, ERROR_MAPPINGS } from '../../server/outcomes.ts'
 import { printed } from './output.ts'
@@ -158,6 +159,7 @@ async function requestTo(
     // The path bypasses URL, which would normalize `/kv/..`.
     path,
     agent: false,
+    checkServerIdentity,
     ...defined({ ca: target.ca, signal }),
     headers: {
       'content-length': length,

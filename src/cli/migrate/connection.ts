@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
+import { checkServerIdentity } from '../../consensus/tls/host-check.ts'
 import { latin1 } from '../../core/base/bytes.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
 
@@ -73,7 +74,12 @@ export class RespConnection {
     const host = url.hostname.replace(/^\[|\]$/g, '')
     const where = { host, port: Number(url.port || 6379) }
     const isSecure = url.protocol === 'rediss:'
-    const tls = { ...where, ...(ca !== undefined && { ca }), ...(isIP(host) === 0 && { servername: host }) }
+    const tls = {
+      ...where,
+      checkServerIdentity,
+      ...(ca !== undefined && { ca }),
+      ...(isIP(host) === 0 && { servername: host }),
+    }
     const socket = isSecure ? connectTls(tls) : connect(where)
     socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`no response within ${CONNECT_MS / 1000} s`)))
     await once(socket, isSecure ? 'secureConnect' : 'connect')

@@ -1,6 +1,5 @@
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import { isIP } from 'node:net'
 import { EpaxosError } from '../../core/base/errors.ts'
 
 /** The extended key usage of servers. */
@@ -17,13 +16,6 @@ export function certificatesIn(pem: string, what: string): X509Certificate[] {
     throw new EpaxosError('configuration', `failed to read the ${what}: ${(error as Error).message}`)
   }
   throw new EpaxosError('configuration', `the ${what} contains no certificate`)
-}
-
-/** Whether the certificate is valid for the host name or IP address. */
-export function namesHost(certificate: X509Certificate, host: string): boolean {
-  const name = host.replace(/^\[|\]$/g, '')
-  const found = isIP(name) > 0 ? certificate.checkIP(name) : certificate.checkHost(name, { subject: 'never' })
-  return found !== undefined
 }
 
 /**

@@ -6,6 +6,7 @@ import { Duplex, PassThrough } from 'node:stream'
 import { connect, createSecureContext, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
 import { EpaxosError } from '../../core/base/errors.ts'
 import { certificatesIn, isPem, readPem } from './certificate.ts'
+import { checkServerIdentity } from './host-check.ts'
 
 /** The TLS files of a replica. Each is the path of a PEM file, or PEM text. */
 export interface TlsFiles {
@@ -232,7 +233,7 @@ async function tryHandshake(options: SecureContextOptions, host: string): Promis
     Duplex.from({ readable: there, writable: back }),
   ]
   const server = createServer({ ...options, requestCert: true, rejectUnauthorized: false })
-  const client = connect({ ...options, socket: near, host, rejectUnauthorized: false })
+  const client = connect({ ...options, socket: near, host, checkServerIdentity, rejectUnauthorized: false })
   try {
     server.emit('connection', far)
     const [[accepted]] = (await Promise.all([once(server, 'secureConnection'), once(client, 'secureConnect')])) as [

@@ -4,6 +4,7 @@ import type { ConnectionOptions } from 'node:tls'
 import WebSocket, { type ClientOptions, type RawData } from 'ws'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Credentials } from '../tls/credentials.ts'
+import { checkServerIdentity } from '../tls/host-check.ts'
 import type { Secrets } from '../tls/secrets.ts'
 import type { Schedule } from './backoff.ts'
 import {
@@ -40,6 +41,9 @@ const DIAL_OPTIONS = {
   autoSelectFamily: true,
   autoSelectFamilyAttemptTimeout: 500,
 } as const
+
+/** The type hides `checkServerIdentity`, whose signature the declarations of ws have wrong. */
+const TLS_OPTIONS: object = { rejectUnauthorized: true, checkServerIdentity } satisfies ConnectionOptions
 
 /** The peer to dial, and the identity to present to it. */
 export interface Dialled {
@@ -82,7 +86,7 @@ export function dialPeer(
     })
   const options: ClientOptions & ConnectionOptions = {
     ...DIAL_OPTIONS,
-    ...(tls === null ? {} : { secureContext: tls.context, rejectUnauthorized: true }),
+    ...(tls === null ? {} : { ...TLS_OPTIONS, secureContext: tls.context }),
     lookup: lookup as LookupFunction,
     finishRequest: (request) => request.once('socket', follow).end(),
   }

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import { WebSocket, WebSocketServer } from 'ws'
-import { namesHost } from '../tls/certificate.ts'
+import { namesHost } from '../tls/host-check.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from './link-server.ts'
 
 /**

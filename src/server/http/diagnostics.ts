@@ -4,6 +4,7 @@ import { get as getPlain, type IncomingMessage } from 'node:http'
 import { get as getSecure } from 'node:https'
 import { json } from 'node:stream/consumers'
 import type { Requests } from '../../consensus/node/base/requests.ts'
+import { checkServerIdentity } from '../../consensus/tls/host-check.ts'
 import type { InstanceEvent } from '../../consensus/trace/events.ts'
 import { ErrorCode } from '../../core/base/errors.ts'
 import { notConnectedTo } from '../../tools/dashboard/verdict.ts'
@@ -236,7 +237,7 @@ interface Readiness {
 
 async function readinessAt(url: string, tls: object = {}): Promise<Readiness> {
   const get = url.startsWith('https:') ? getSecure : getPlain
-  const options = { ...tls, agent: false, signal: AbortSignal.timeout(QUERY_TIMEOUT_MS) }
+  const options = { ...tls, checkServerIdentity, agent: false, signal: AbortSignal.timeout(QUERY_TIMEOUT_MS) }
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     get(new URL('/readyz', url), options, resolve).once('error', reject)
   })
