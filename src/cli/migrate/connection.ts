@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { connect, isIP, type Socket } from 'node:net'
-import { connect as connectTls } from 'node:tls'
+import { connect as connectTls, type PeerCertificate } from 'node:tls'
 import { checkServerIdentity } from '../../consensus/tls/host-check.ts'
 import { latin1 } from '../../core/base/bytes.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
@@ -9,6 +9,9 @@ const CONNECT_MS = 5000
 
 /** A server that owes a reply and is silent for this long counts as failed. */
 const SILENCE_MS = 60_000
+
+/** Servers and proxies close idle connections: Redis, at its shortest `timeout`, after one second. */
+const PING_INTERVAL_MS = 250
 
 /** More is sent at once, because a buffer that grows by doubling takes several times the memory of its commands. */
 const MAX_GATHERED_BYTES = 256 << 10
@@ -47,8 +50,15 @@ interface PendingReply {
 export interface Login {
   /** CA certificates in PEM. Defaults to the CAs that Node.js trusts. */
   readonly ca?: string
+  /** Another host that the certificate may name instead of that of the URL. */
+  readonly alias?: string
   readonly username?: string
   readonly password?: string
+}
+
+/** The name or IP address in a URL, without brackets. */
+export function hostOf(url: URL): string {
+  return url.hostname.replace(/^\[|\]$/g, '')
 }
 
 /** A pipelined RESP2 connection. It does not reconnect: when it breaks, all pending and later commands fail. */
@@ -67,20 +77,24 @@ export class RespConnection {
     this.#socket = socket
     socket.on('data', (chunk) => this.#onData(chunk))
     socket.on('close', () => this.#end(new Error('connection closed')))
+    // While a reply is owed, a write would restart the silence timeout, or fall between `MULTI` and `EXEC`.
+    const pings = setInterval(() => {
+      if (this.#pending.length === 0) this.ask(['PING']).catch(() => {})
+    }, PING_INTERVAL_MS).unref()
+    socket.on('close', () => clearInterval(pings))
   }
 
   /** Rejects if the server is unreachable or authentication fails. Credentials in the URL take precedence. */
-  static async open(url: URL, { ca, username, password }: Login): Promise<RespConnection> {
-    const host = url.hostname.replace(/^\[|\]$/g, '')
+  static async open(url: URL, { ca, alias, username, password }: Login): Promise<RespConnection> {
+    const host = hostOf(url)
     const where = { host, port: Number(url.port || 6379) }
     const isSecure = url.protocol === 'rediss:'
-    const tls = {
-      ...where,
-      checkServerIdentity,
-      ...(ca !== undefined && { ca }),
-      ...(isIP(host) === 0 && { servername: host }),
+    const tls = { ...where, ...(ca !== undefined && { ca }), ...(isIP(host) === 0 && { servername: host }) }
+    const check = (_: string, certificate: PeerCertificate) => {
+      const error = checkServerIdentity(host, certificate)
+      return alias !== undefined && checkServerIdentity(alias, certificate) === undefined ? undefined : error
     }
-    const socket = isSecure ? connectTls(tls) : connect(where)
+    const socket = isSecure ? connectTls({ ...tls, checkServerIdentity: check }) : connect(where)
     socket.setTimeout(CONNECT_MS, () => socket.destroy(new Error(`no response within ${CONNECT_MS / 1000} s`)))
     await once(socket, isSecure ? 'secureConnect' : 'connect')
     socket.removeAllListeners('timeout').setTimeout(SILENCE_MS).setNoDelay(true)
@@ -100,7 +114,10 @@ export class RespConnection {
     }
   }
 
-  /** Rejects with a {@link ReplyError} if the command, or any command of a transaction, fails. */
+  /**
+   * Rejects with a {@link ReplyError} if the command, or any command of a transaction, fails. Send all commands of a
+   * transaction without waiting for a reply.
+   */
   readonly ask = (line: Line): Promise<Reply> =>
     new Promise((resolve, reject) => {
       if (this.#ended !== null) return reject(this.#ended)

@@ -1,11 +1,16 @@
 import { MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import { cut } from '../base/output.ts'
-import { type Ask, type Line, refusalOf } from './connection.ts'
+import { type Ask, type Line, ReplyError, refusalOf } from './connection.ts'
 import { READERS, STRING_PIECE_BYTES } from './contents.ts'
-import { MAX_BYTES, type Window } from './window.ts'
+import { MAX_COUNT, type Pieces, sizeOf } from './pieces.ts'
+import { MAX_BYTES, type Task, Window } from './window.ts'
 
-/** The assumed size of a key if a server refuses to report it. */
+/** The assumed size of a key that has not been measured. */
 const UNKNOWN_BYTES = MAX_BYTES / 16
+
+/** The assumed size of a collection of up to {@link FEW_ELEMENTS} elements, while it is read to measure it. */
+const PROBE_BYTES = UNKNOWN_BYTES / 4
+const FEW_ELEMENTS = 25
 
 /** The memory of an element in this program, however compactly a server stores it. */
 const ELEMENT_BYTES = 128
@@ -33,20 +38,44 @@ export interface Stat {
   readonly bytes: number
 }
 
-async function statOf(ask: Ask, key: Buffer): Promise<Stat> {
+/** @param probes receives a task that corrects the size, if the server does not report that of a collection */
+async function statOf(ask: Ask, key: Buffer, probes: Task[]): Promise<Stat> {
   let type: string | undefined
   try {
     type = String(await ask(['TYPE', key]))
-    const command = READERS.get(type)?.lengthCommand
-    if (command === undefined) return { type, isShort: false, bytes: 0 }
-    const length = (await ask([command, key])) as number
+    const reader = READERS.get(type)
+    if (reader === undefined) return { type, isShort: false, bytes: 0 }
+    const length = (await ask([reader.lengthCommand, key])) as number
     if (type === 'string' && length <= MAX_VALUE_BYTES) return { type, isShort: true, bytes: length }
     // The pieces of a sparse string contain its zeros. Elements alone never leave room for fewer than 100 keys.
     const minBytes = type === 'string' ? STRING_PIECE_BYTES : Math.min(length * ELEMENT_BYTES, MAX_BYTES / 100)
-    return { type, isShort: false, bytes: Math.max(minBytes, Number(await ask(['MEMORY', 'USAGE', key]))) }
+    const usage = await ask(['MEMORY', 'USAGE', key]).catch(refusalOf)
+    if (!(usage instanceof ReplyError)) return { type, isShort: false, bytes: Math.max(minBytes, Number(usage)) }
+    // Neither its length nor the keys before it bound the size of a collection, so only reading it can tell.
+    const stat = { type, isShort: false, bytes: Math.max(minBytes, UNKNOWN_BYTES) }
+    const run = async () => {
+      stat.bytes = Math.max(minBytes, await sizeOfStart(reader.read(ask, key)))
+    }
+    if (length <= MAX_COUNT) probes.push({ bytes: length <= FEW_ELEMENTS ? PROBE_BYTES : UNKNOWN_BYTES, run })
+    return stat
   } catch (error) {
     refusalOf(error)
     return { type, isShort: false, bytes: UNKNOWN_BYTES }
+  }
+}
+
+/** Reads and drops pieces until they end or reach {@link UNKNOWN_BYTES}, and resolves with their size. */
+async function sizeOfStart(pieces: Pieces): Promise<number> {
+  let bytes = 0
+  try {
+    for await (const items of pieces) {
+      for (const { args } of items) bytes += sizeOf(args)
+      if (bytes >= UNKNOWN_BYTES) break
+    }
+    return bytes
+  } catch (error) {
+    refusalOf(error)
+    return UNKNOWN_BYTES
   }
 }
 
@@ -60,12 +89,20 @@ export async function forEachKey(
   isWanted: (key: Buffer) => boolean,
   handle: (key: Buffer, ...stats: [Stat, ...Stat[]]) => Promise<void>,
 ): Promise<void> {
+  const probes: Task[] = []
+  const probing = new Window(window.signal, false)
   const measure = async (key: Buffer) => {
-    const stats = (await Promise.all(servers.map((ask) => statOf(ask, key)))) as [Stat, ...Stat[]]
+    const stats = (await Promise.all(servers.map((ask) => statOf(ask, key, probes)))) as [Stat, ...Stat[]]
+    return { key, stats }
+  }
+  const taskOf = ({ key, stats }: Awaited<ReturnType<typeof measure>>) => {
     return { bytes: key.length + Math.max(...stats.map(({ bytes }) => bytes)), run: () => handle(key, ...stats) }
   }
   for await (const keys of scanKeys(servers[0], window.signal, window.scanOptions)) {
-    await window.add(await Promise.all(keys.filter(isWanted).map(measure)))
+    const measured = await Promise.all(keys.filter(isWanted).map(measure))
+    await probing.add(probes.splice(0))
+    await probing.drain()
+    await window.add(measured.map(taskOf))
   }
   await window.drain()
 }

@@ -1,5 +1,5 @@
 import { HASH_SLOTS, hashSlotOf, type SlotRange } from '../../store/encoding/hash-slots.ts'
-import { type Ask, type Login, type Reply, ReplyError } from './connection.ts'
+import { type Ask, hostOf, type Login, type Reply, ReplyError } from './connection.ts'
 import { Server, type ServerInfo } from './server.ts'
 
 /** How a cluster with one database, and a server with fewer databases, refuse `SELECT`. Valkey 9 can have several. */
@@ -39,8 +39,10 @@ export class Source {
     if (slots === null || (first.info.isEpaxos && slots.length === 1)) this.#shards.set('', first)
     else {
       this.#slots = slots
+      // Hosted clusters announce IP addresses, while all their nodes have a certificate for the public name.
+      const ofNodes = { ...login, alias: hostOf(url) }
       for (const { id, host, port } of this.#slots) {
-        if (!this.#shards.has(id)) this.#shards.set(id, await this.#open(withAddress(url, host, port), login))
+        if (!this.#shards.has(id)) this.#shards.set(id, await this.#open(withAddress(url, host, port), ofNodes))
       }
     }
     await this.verify()

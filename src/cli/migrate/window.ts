@@ -12,7 +12,7 @@ const MAX_KEYS = 2000
 const MAX_WAIT_MS = 100
 
 /** The work on one key, and the size of that key. */
-type Task = Readonly<{ bytes: number; run: () => Promise<void> }>
+export type Task = Readonly<{ bytes: number; run: () => Promise<void> }>
 
 /** Limits the number and the size of the keys that are handled concurrently. It has one caller at a time. */
 export class Window {
