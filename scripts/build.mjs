@@ -1,7 +1,8 @@
 /**
  * Builds dist/: the `epaxos` command (dist/cli and dist/pages), and the library with its type declarations, unless
  * the sources did not change. dist/ is replaced atomically, so that a running process never sees a partial build.
- * Progress goes to stderr, because `npm pack --json` uses stdout.
+ * As the script `prepare`, it also runs at `npm ci`, `npm pack` and an install from a git URL. Progress goes to stderr,
+ * because `npm pack --json` uses stdout.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -9,8 +10,6 @@ import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, renameSync, r
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { hashOf } from './hash.mjs'
-import { livePage } from './live-page.mjs'
-import { playgroundPage } from './playground/page.mjs'
 import { reachableFrom } from './reachable.mjs'
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
@@ -22,6 +21,11 @@ const SOURCES = [
 ]
 
 const ENTRY_POINTS = ['index', 'client/index', 'consensus/index', 'core/index', 'core/engine/index', 'testing/index']
+
+/** For a global install from a git URL, npm runs `prepare` without them. */
+const NO_TOOLS = `cannot build epaxos without its devDependencies.
+In a clone, run npm ci --include=dev; after that, npm ci --omit=dev works too.
+To install globally, use the tarball of npm pack instead of a git URL.`
 
 const engine = join(root, 'src/core/engine/generated/engine-wasm.ts')
 if (!existsSync(engine) || !readFileSync(engine, 'utf8').includes(hashOf(['assembly', 'asconfig.json']))) {
@@ -54,6 +58,10 @@ async function updateDist() {
 }
 
 async function told(name, make) {
+  if (!existsSync(join(root, 'node_modules/typescript'))) {
+    console.error(NO_TOOLS)
+    process.exit(1)
+  }
   process.stderr.write(`building the ${name} … `)
   const startedAt = performance.now()
   await make()
@@ -68,8 +76,10 @@ async function buildBoth(folder) {
 }
 
 async function buildCode(folder) {
-  // Loading the bundler would delay every start that has nothing to build.
+  // With nothing to build, loading the bundlers would delay the start, and fail `npm ci --omit=dev`.
   const { bundle } = await import('./bundle.mjs')
+  const { livePage } = await import('./live-page.mjs')
+  const { playgroundPage } = await import('./playground/page.mjs')
   const [live, playground] = await Promise.all([
     livePage(root),
     playgroundPage(root),

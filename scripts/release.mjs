@@ -85,7 +85,7 @@ function sbom() {
     mkdirSync(copy)
     copyFileSync(join(root, 'package-lock.json'), join(copy, 'package-lock.json'))
     writeFileSync(join(copy, 'package.json'), JSON.stringify({ ...manifest, devDependencies: {} }))
-    run('npm', 'install', '--prefix', copy, '--package-lock-only', '--silent', '--no-audit')
+    run('npm', 'install', '--prefix', copy, '--package-lock-only', '--ignore-scripts', '--silent', '--no-audit')
     return output('npm', 'sbom', '--prefix', copy, '--package-lock-only', '--sbom-format', 'cyclonedx')
   } finally {
     rmSync(place, { recursive: true })

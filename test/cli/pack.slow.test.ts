@@ -1,19 +1,22 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { fileURLToPath } from 'node:url'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { LISTEN_MS } from '../../src/consensus/node/identity/bootstrap-guard.ts'
 import { blocksOf } from '../docs/page.ts'
-import { withFolder } from '../support/cli.ts'
-import { freePorts } from '../support/ports.ts'
+import { Cli, withFolder } from '../support/cli.ts'
+import { freePorts, reservePortRange } from '../support/ports.ts'
+import { requiring } from '../support/requirements.ts'
+import { rejects } from '../support/throws.ts'
 import { assertWithin, references } from '../support/time-limits.ts'
 import { some } from '../support/volumes.ts'
 
 const test = suite('the package')
+const withGit = requiring(test, 'git')
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 
@@ -35,6 +38,31 @@ function example(): [program: string, output: string] {
 
 /** The first start waits for a fixed time. The rest of the example takes about 60 references. */
 const EXAMPLE_MS = LISTEN_MS + references(200)
+
+async function assertExampleRuns(project: string): Promise<void> {
+  const [port] = await freePorts(1)
+  const pasted = join(project, 'pasted')
+  mkdirSync(pasted)
+  const [program, output] = example()
+  writeFileSync(join(pasted, 'hello.mjs'), program.replace('7201', String(port)))
+  const startedAt = performance.now()
+  assert.is((await run(pasted, process.execPath, 'hello.mjs')).trim(), output.trim())
+  assertWithin(performance.now() - startedAt, EXAMPLE_MS, 'the example')
+}
+
+async function assertClusterRuns(project: string): Promise<void> {
+  const port = await reservePortRange(6)
+  const flags = ['--data', 'cluster', '--client-port', `${port}`, '--peer-port', `${port + 3}`, '--redis-port', '0']
+  const cluster = new Cli(['cluster', ...flags], { cwd: project, group: true }, ['npx', '--no-install', 'epaxos'])
+  try {
+    const [, one, other] = await cluster.says(/^ready: (\S+) (\S+) /m)
+    assert.ok((await fetch(`${one}/kv/greeting`, { method: 'PUT', body: 'hello' })).ok)
+    assert.is(await (await fetch(`${other}/kv/greeting`)).text(), 'hello')
+  } finally {
+    if (!cluster.ended) cluster.signalGroup('SIGKILL')
+    await cluster.exited()
+  }
+}
 
 const MAX_INSTALLED_BYTES = 50 << 20
 
@@ -116,15 +144,10 @@ test('its tarball works as a command and as a library, with types', () =>
     assert.not(existsSync(join(folder, 'node_modules/uWebSockets.js')), 'it is optional')
     assert.match(await run(folder, 'npx', '--no-install', 'epaxos', '--version'), /^\d+\.\d+\.\d+ \(format \d+\)\n$/)
 
-    const [port] = await freePorts(1)
-    const pasted = join(folder, 'pasted')
-    mkdirSync(pasted)
-    const [program, output] = example()
-    writeFileSync(join(pasted, 'hello.mjs'), program.replace('7201', String(port)))
-    const startedAt = performance.now()
-    assert.is((await run(pasted, process.execPath, 'hello.mjs')).trim(), output.trim())
-    assertWithin(performance.now() - startedAt, EXAMPLE_MS, 'the example')
+    await assertExampleRuns(folder)
+    await assertClusterRuns(folder)
 
+    const [port] = await freePorts(1)
     writeFileSync(join(folder, 'library.js'), LIBRARY)
     assert.is(await run(folder, process.execPath, 'library.js', String(port)), 'works\n')
     assert.match(await run(folder, 'npx', '--no-install', 'epaxos', 'inspect', 'data'), /^replica +0 of 1 /m)
@@ -137,6 +160,42 @@ test('its tarball works as a command and as a library, with types', () =>
       await run(folder, process.execPath, join(root, 'node_modules/typescript-5.6/bin/tsc'), '-p', '.', ...options)
     }
   }))
+
+/** Copies the working tree, with its uncommitted changes but without ignored files, and returns the copy's path. */
+async function copyOfSources(folder: string): Promise<string> {
+  const copy = join(folder, 'sources')
+  const paths = await run(root, 'git', 'ls-files', '-z', '--cached', '--others', '--exclude-standard')
+  for (const path of paths.split('\0')) {
+    if (path !== '' && existsSync(join(root, path))) cpSync(join(root, path), join(copy, path))
+  }
+  return copy
+}
+
+withGit('installed from a git URL, it works as a command and as a library', () =>
+  withFolder(async (folder) => {
+    const sources = await copyOfSources(folder)
+    await run(sources, 'git', 'init')
+    await run(sources, 'git', 'add', '.')
+    const settings = ['user.name=test', 'user.email=test@example.org', 'commit.gpgSign=false', 'gc.auto=0']
+    await run(sources, 'git', ...settings.flatMap((setting) => ['-c', setting]), 'commit', '--message', 'Sources')
+    const project = join(folder, 'project')
+    mkdirSync(project)
+    writeFileSync(join(project, 'package.json'), '{}')
+    await run(project, 'npm', 'install', '--prefer-offline', '--no-audit', '--no-fund', `git+${pathToFileURL(sources)}`)
+    await assertExampleRuns(project)
+    await assertClusterRuns(project)
+  }),
+)
+
+withGit('without devDependencies, a clone says what is missing, unless it is built already', () =>
+  withFolder(async (folder) => {
+    const sources = await copyOfSources(folder)
+    const prepare = () => run(sources, 'npm', 'run', 'prepare')
+    await rejects(prepare(), /cannot build epaxos without its devDependencies/)
+    for (const path of ['dist', 'build/dist.stamp']) cpSync(join(root, path), join(sources, path), { recursive: true })
+    await prepare()
+  }),
+)
 
 /** Returns the disk usage of the files, in whole blocks. */
 function diskBytes(folder: string): number {
