@@ -129,7 +129,7 @@ if (canRun('imports from Redis', 'Redis 8')) {
 test('a key that expires while it is read is not copied without its TTL', async () => {
   const INFO = '$16\r\n# Keyspace\r\ndb0:'
   const responses = { INFO, SELECT: '+OK', SCAN: '*2\r\n$1\r\n0\r\n*1\r\n$4\r\nlock', TYPE: '+string' }
-  const ending = { ...responses, PTTL: ':0', GET: '$1\r\nv', MEMORY: ':1', STRLEN: ':1', EXISTS: ':1' }
+  const ending = { ...responses, PTTL: ':0', GET: '$1\r\nv', MEMORY: ':1', STRLEN: ':1', EXISTS: ':1', PING: '+PONG' }
   const source = createServer((socket) => {
     socket.on('error', () => {})
     socket.on('data', (asked) => {
