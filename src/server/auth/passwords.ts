@@ -1,4 +1,4 @@
-import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
+import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type Credentials, credentialsOf, isPassword } from '../../store/users/credentials.ts'
@@ -158,7 +158,7 @@ export class LoginThrottle {
   /** Reserves the next slot for an attempt, and returns how long the attempt must wait for it. */
   waitMs(address: string, user: string): number {
     const nowMs = this.#now()
-    const [own, all] = [this.#failures.get(`${address} ${user}`), this.#failures.get(address)]
+    const [own, all] = [this.#failures.get(keyOf(address, user)), this.#failures.get(address)]
     const atMs = Math.max(nowMs, nextOf(own, FREE_PER_USER, nowMs), nextOf(all, FREE_PER_ADDRESS, nowMs))
     if (atMs - nowMs > MAX_WAIT_MS) return atMs - nowMs
     if (own !== undefined) own.nextMs = atMs + pauseAfter(own.count - FREE_PER_USER)
@@ -168,7 +168,7 @@ export class LoginThrottle {
 
   failed(address: string, user: string): void {
     const nowMs = this.#now()
-    for (const [key, free] of [[`${address} ${user}`, FREE_PER_USER] as const, [address, FREE_PER_ADDRESS] as const]) {
+    for (const [key, free] of [[keyOf(address, user), FREE_PER_USER] as const, [address, FREE_PER_ADDRESS] as const]) {
       const before = this.#failures.get(key)
       const count = before === undefined || nowMs - before.lastMs > RESET_MS ? 1 : before.count + 1
       const nextMs = Math.max(before?.nextMs ?? 0, nowMs + pauseAfter(count - free))
@@ -182,14 +182,19 @@ export class LoginThrottle {
   }
 
   retractFailure(address: string, user: string): void {
-    for (const failures of [this.#failures.get(`${address} ${user}`), this.#failures.get(address)]) {
+    for (const failures of [this.#failures.get(keyOf(address, user)), this.#failures.get(address)]) {
       if (failures !== undefined && failures.count > 0) failures.count--
     }
   }
 
   succeeded(address: string, user: string): void {
-    this.#failures.delete(`${address} ${user}`)
+    this.#failures.delete(keyOf(address, user))
   }
+}
+
+/** The name is whatever a client has sent, up to 16 KiB, and can be a slice of the text that has its password. */
+function keyOf(address: string, user: string): string {
+  return createHash('sha256').update(`${address} ${user}`).digest('base64')
 }
 
 function nextOf(failures: Failures | undefined, free: number, nowMs: number): number {
