@@ -55,6 +55,11 @@ export const PARTS: readonly Part[] = [
     ],
   },
   {
+    name: 'leaks',
+    summary: 'the check for leaks with twenty times the repetitions, full caches and expiring sessions',
+    steps: [tests(['test/leaks/', '--timeout', '3600'], { EPAXOS_VOLUME: '20' })],
+  },
+  {
     name: 'time-limits',
     summary: 'limits on elapsed and CPU time, one file at a time; it needs an idle machine',
     steps: [tests([...ALL_TIERS, '--containing', 'import .*/time-limits', '--jobs', '1'], { EPAXOS_TIME_LIMITS: '1' })],
