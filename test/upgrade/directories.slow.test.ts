@@ -45,7 +45,7 @@ function tar(format: number, ...args: string[]): string {
 const recordOf = <T>(format: number, name: string): T => JSON.parse(tar(format, '-xO', `./${name}.json`))
 
 const extract = (format: number, name: string, folder: string) =>
-  void tar(format, '-x', '-C', folder, '--no-same-owner', '--strip-components=2', `./${name}`)
+  void tar(format, '-xm', '-C', folder, '--no-same-owner', '--strip-components=2', `./${name}`)
 
 async function run(...line: string[]): Promise<string> {
   const { code, stdout, stderr } = await runCli(line)
