@@ -6,7 +6,7 @@ import { sideBySide } from '../support/side-by-side.ts'
 import { HANG_MS } from '../support/until.ts'
 import { rounds, volume } from '../support/volumes.ts'
 import { Cluster, type ClusterOptions } from './cluster.ts'
-import { DETECTED, growthOf, MEASURES, type Measure, runUntilLevel, type Sample } from './level.ts'
+import { DETECTED, growthOf, MEASURES, type Measure, runUntilLevel, type Sample, TOLERANCES } from './level.ts'
 import { CLUSTERS, type ClusterName, LONG, RECURRING, type Recurring } from './recurring.ts'
 
 const leaks = sideBySide('leaks')
@@ -80,7 +80,8 @@ for (const name of NAMES.filter((name) => !LONG.includes(name) || rounds(1) >= L
   test(`${name}: every measure is level`, () =>
     withCluster(CLUSTERS[name], async (cluster) => {
       for (const row of rows) await fillCache(cluster, row)
-      const { samples, leaking } = await runUntilLevel(() => round(cluster, rows))
+      const buffers = rows.reduce((sum, { stepBytes = 0 }) => sum + stepBytes, TOLERANCES.buffers)
+      const { samples, leaking } = await runUntilLevel(() => round(cluster, rows), { ...TOLERANCES, buffers })
       if (leaking.length === 0) return
       assert.unreachable(`not level: ${growthOf(samples, leaking)}\n${await growthByRow(cluster, rows, leaking)}`)
     }))

@@ -51,14 +51,14 @@ export interface Levels {
  * Runs rounds until each measure has been level. Warm-up, a timer that still holds an object and a slow machine only
  * add rounds, whereas a leak grows in all of them. A fall is not level either, because it could hide a leak.
  */
-export async function runUntilLevel(round: () => Promise<Sample>): Promise<Levels> {
+export async function runUntilLevel(round: () => Promise<Sample>, tolerances: Sample = TOLERANCES): Promise<Levels> {
   const samples: Sample[] = []
   let leaking = MEASURES
   while (leaking.length > 0 && samples.length < MAX_ROUNDS) {
     const last = await round()
     const first = samples.at(-LEVEL_ROUNDS)
     samples.push(last)
-    if (first) leaking = leaking.filter((measure) => Math.abs(last[measure] - first[measure]) > TOLERANCES[measure])
+    if (first) leaking = leaking.filter((measure) => Math.abs(last[measure] - first[measure]) > tolerances[measure])
   }
   return { samples, leaking }
 }

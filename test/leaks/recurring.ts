@@ -38,6 +38,8 @@ export interface Recurring {
   readonly lanes?: number
   /** For a cache: so many repetitions fill it, and add at most `bytes` to the heap and the buffers. */
   readonly bound?: { readonly count: number; readonly bytes: number }
+  /** For a cache that frees memory in steps: their size in bytes, by which the buffers of its cluster may vary too. */
+  readonly stepBytes?: number
   /** For what expires: waits until it has, before each sample. */
   readonly expired?: (cluster: Cluster) => Promise<void>
   /** Does the thing once, and throws unless it has happened. No two calls have the same `n`. */
@@ -356,6 +358,7 @@ export const RECURRING: readonly Recurring[] = [
     counts: { caches: 12 },
     lanes: 4,
     bound: { count: 600, bytes: 3 * 40 * MIB },
+    stepBytes: 8 * MIB,
     async repeat(cluster, n) {
       const wire = cluster.wire('client', n % 3)
       await wire.ask(request(`GET /watch?present=true&prefix=${unique(n)}`), /"current"/)
