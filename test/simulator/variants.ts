@@ -1,3 +1,4 @@
+import { FORMAT_VERSION, MIN_CLUSTER_VERSION } from '../../src/core/protocol/cluster-version.ts'
 import { quorums } from '../../src/core/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../src/core/protocol/ranges.ts'
 import { DEFAULT_TIMING } from '../../src/core/protocol/timing.ts'
@@ -73,13 +74,14 @@ export function withUpgrades(options: Options): Options {
 export function withTwoBinaries(options: Options, restartsOften?: boolean): Options {
   const random = stream(options.seed, 'two programs')
   const [everyMs, afterMs] = [random.pick([100, 300]), random.pick([500, 1e9])]
+  const fromFormat = MIN_CLUSTER_VERSION.format + (options.seed % (FORMAT_VERSION - MIN_CLUSTER_VERSION.format))
   if (restartsOften ?? random.chance(0.2))
-    return { ...options, upgrades: { everyMs, afterMs, restartsOften: true, fromOldest: true } }
+    return { ...options, upgrades: { everyMs, afterMs, restartsOften: true, fromFormat } }
   const { network, disk } = options
   const [distanceMs, jitterMs] = [Math.min(network.distanceMs, 5), Math.min(network.jitterMs, 1)]
   return {
     ...options,
-    upgrades: { everyMs: everyMs / 2, afterMs, fromOldest: true },
+    upgrades: { everyMs: everyMs / 2, afterMs, fromFormat },
     network: { ...network, distanceMs, jitterMs, loss: 0, lostCommit: 0, lostOk: 0, deaf: 0 },
     disk: { ...disk, maxMs: Math.min(disk.maxMs, disk.minMs + 2) },
   }

@@ -1,9 +1,4 @@
-import {
-  type ClusterVersion,
-  MIN_CLUSTER_VERSION,
-  OWN_CLUSTER_VERSION,
-  supports,
-} from '../../../src/core/protocol/cluster-version.ts'
+import { type ClusterVersion, OWN_CLUSTER_VERSION, supports } from '../../../src/core/protocol/cluster-version.ts'
 import type { Membership } from '../../../src/core/protocol/membership.ts'
 import { Violation } from '../checks/violation.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
@@ -22,8 +17,8 @@ export interface UpgradeOptions {
   readonly interrupts?: boolean
   /** This replica lets the upgrade be finalized only at the operator's request. */
   readonly never?: number
-  /** The cluster starts in the oldest supported format, and not in the latest one. */
-  readonly fromOldest?: boolean
+  /** The format in which the cluster starts; by default the latest one. */
+  readonly fromFormat?: number
 }
 
 /** The cluster versions of the two binaries. Records, footprints and hashes differ between them (list-machine.ts). */
@@ -34,7 +29,7 @@ export interface Binaries {
 }
 
 export function binariesOf({ upgrades }: Options): Binaries {
-  const earlier = upgrades?.fromOldest ? MIN_CLUSTER_VERSION : OWN_CLUSTER_VERSION
+  const earlier = { ...OWN_CLUSTER_VERSION, format: upgrades?.fromFormat ?? OWN_CLUSTER_VERSION.format }
   return { earlier, later: { format: earlier.format + 1, machine: 1 } }
 }
 

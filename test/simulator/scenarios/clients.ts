@@ -17,7 +17,7 @@ export const LONG_STRINGS: Scenario = {
   options: scripted({
     durationMs: 5000,
     changes: { backlogLimitBytes: 1000 },
-    upgrades: { everyMs: 250, afterMs: 1e9, fromOldest: true },
+    upgrades: { everyMs: 250, afterMs: 1e9, fromFormat: 13 },
     clients: { operations: 1 },
     strings: { clients: 1, thinkMs: 200, wallOffMs: [], longKeyBytes: 2049 },
     checkpoints: { minBytes: 100, sliceBytes: 1 << 20, bytesPerMs: 1000 },
