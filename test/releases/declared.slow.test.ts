@@ -41,7 +41,7 @@ for (const replicas of [1, 3]) {
     await cluster.close()
   })
 
-  test(`with ${replicas} of them, one replica that goes back to the old release begins the day anew`, async () => {
+  test(`with ${replicas} of them, one replica that goes back to the old release resets the count`, async () => {
     const cluster = await testCluster({ machine: first, replicas, ...DAY })
     await cluster.deploy(declared(PRICE))
     await cluster.advance(hours(15))

@@ -62,7 +62,7 @@ test('a clock that jumps ahead does not start the upgrade, and one that is set b
 })
 
 for (const text of ['', 'null', '{"format":16,"machine":1}', '{"format":16,"machine":1,"sinceMs":"0"}']) {
-  test(`the count begins anew with the file ${JSON.stringify(text)}`, () => {
+  test(`the count starts again with the file ${JSON.stringify(text)}`, () => {
     const { path, start, isDueAfter } = setUp()
     writeFileSync(join(path, PENDING_UPGRADE_FILE), text)
     assert.equal([isDueAfter(start(), 0.6), isDueAfter(start(), 0.6)], [false, true])
