@@ -30,12 +30,9 @@ export class UpgradeTimer {
   constructor(options: UpgradeTimerOptions) {
     const { pendingUpgrade, clock } = options
     this.#options = options
-    const stored = pendingUpgrade?.read() ?? null
-    // A time in the future would hold the upgrade back until then.
-    this.pending = stored !== null && stored.sinceMs > clock.wall() ? { ...stored, sinceMs: clock.wall() } : stored
-    if (this.pending === null) return
-    this.#sinceMs = clock.now() - (clock.wall() - this.pending.sinceMs)
-    if (this.pending !== stored) this.#store(this.pending)
+    this.pending = pendingUpgrade?.read() ?? null
+    // A time in the future stays on disk, because it may be this start whose clock is wrong.
+    if (this.pending !== null) this.#sinceMs = clock.now() - Math.max(clock.wall() - this.pending.sinceMs, 0)
   }
 
   /** Call this while all members are up and support this version. Returns whether the upgrade is due. */

@@ -50,15 +50,23 @@ test('after a long stop, or while members come and go, the upgrade waits for a s
   assert.equal([isDueAfter(timer, 0.009), isDueAfter(timer, 0.002)], [false, true])
 })
 
-test('a clock that jumps ahead does not start the upgrade, and one that is set back does not hold it for ever', () => {
+test('neither a clock that jumps ahead nor one start with a clock in the past brings the upgrade forward', () => {
   const { time, start, isDueAfter } = setUp()
-  time.offsetMs += 365 * DAY_MS
   const timer = start()
   timer.count(VERSION)
   time.offsetMs += 365 * DAY_MS
-  assert.not(isDueAfter(timer, 0.5))
+  assert.not(isDueAfter(timer, 0.3))
+  time.offsetMs = 0
+  assert.not(isDueAfter(start(), 0.3))
   time.offsetMs = 1e12
-  assert.equal([isDueAfter(start(), 0.6), isDueAfter(start(), 0.6)], [false, true])
+  assert.equal([isDueAfter(start(), 0.3), isDueAfter(start(), 0.3)], [false, true])
+})
+
+test('with a time in the future, a day without a restart is enough', () => {
+  const { time, start, isDueAfter } = setUp()
+  start().count(VERSION)
+  time.offsetMs = 0
+  assert.ok(isDueAfter(start(), 1))
 })
 
 for (const text of ['', 'null', '{"format":16,"machine":1}', '{"format":16,"machine":1,"sinceMs":"0"}']) {
