@@ -30,8 +30,8 @@ export class RequiredFiles {
   readonly #journal: DiskJournal
   readonly #checkpoints: CheckpointStore
   readonly #lockInode: string | null
-  /** By key: the size and time that a file had at its first check. A closed file may change its inode on FUSE. */
-  readonly #stamps = new Map<RequiredFile['key'], string>()
+  /** By key: what the last check found of a closed file. */
+  readonly #stamps = new Map<RequiredFile['key'], BigIntStats>()
   #hasInitialState: boolean | undefined
   #nextSegment = 0
   #isIntact = true
@@ -96,9 +96,12 @@ export class RequiredFiles {
       if (inode === open.inode && bytes < open.bytes) throw inaccessible(`${path} was truncated`)
       return inode === open.inode
     }
-    const stamp = `${stats.size} ${stats.mtimeNs}`
-    if (!this.#stamps.has(key)) this.#stamps.set(key, stamp)
-    return this.#stamps.get(key) === stamp
+    // `touch` changes the time of a file, and FUSE may change its inode. A new file can reuse an inode.
+    const { size, mtimeNs, ino, birthtimeNs } = this.#stamps.get(key) ?? stats
+    const isSameInode = ino === stats.ino && birthtimeNs === stats.birthtimeNs
+    if (size !== stats.size || (mtimeNs !== stats.mtimeNs && !isSameInode)) return false
+    this.#stamps.set(key, stats)
+    return true
   }
 
   /**

@@ -97,6 +97,9 @@ export function isSpilled({ batch, recordedBytes }: Instance): boolean {
 /** Reads the batch of a spilled instance. */
 export function readSpilled(instance: Instance, readBatch: (number: number, index: number) => Batch | null): Batch {
   const batch = readBatch(instance.batchNumber, instance.batchIndex)
-  if (batch === null) throw new EpaxosError(ErrorCode.corrupt, `the journal has lost the batch of instance ${instance}`)
-  return batch
+  if (batch !== null) return batch
+  throw new EpaxosError(
+    ErrorCode.storage,
+    `the journal has lost the batch of instance ${instance}: restart the replica`,
+  )
 }

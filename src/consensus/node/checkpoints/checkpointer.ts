@@ -174,11 +174,16 @@ export class Checkpointer implements TurnPart {
   /** The size of the last checkpoint with state. The next one will not be much smaller. */
   #bytesWithState(): number {
     const { store, journal } = this.#options
-    for (const number of [...store.complete].reverse()) {
-      const reader = store.read(number)
-      const { header, bytes } = reader
-      reader.close()
-      if (header.withoutState !== true) return bytes
+    try {
+      for (const number of [...store.complete].reverse()) {
+        const reader = store.read(number)
+        const { header, bytes } = reader
+        reader.close()
+        if (header.withoutState !== true) return bytes
+      }
+    } catch (error) {
+      // A running replica replaces a checkpoint that was deleted, also across a change of epoch.
+      if (!this.#options.hasState || (error as EpaxosError).code !== ErrorCode.corrupt) throw error
     }
     return journal.bytes
   }

@@ -10,6 +10,11 @@ const LEARNER_CHECK_MS = 1000
 /** The replica stops after this many failed checkpoints in a row. The deletion itself may have spoiled the first. */
 const MAX_FAILURES = 3
 
+/** After a lack of space it tries this often, because its stop would lose the state that only its memory has. */
+const MAX_SPACE_FAILURES = 300
+
+const RETRY_MS = 1000
+
 /** How long the status reports a repair. */
 const REPORT_MS = 3_600_000
 
@@ -31,6 +36,7 @@ export class FileWatch {
   #isChecking = false
   #isCheckpointing = false
   #failures = 0
+  #retryMs = 0
   /** The first missing file of the last loss, and when that was repaired; Infinity until then. */
   #lostPath = ''
   #repairedMs = Number.NEGATIVE_INFINITY
@@ -76,7 +82,7 @@ export class FileWatch {
   async #check(): Promise<void> {
     const { files, logger, clock } = this.#options
     // The result would be outdated if a checkpoint ended during the lookups.
-    const mayCheckpoint = !this.#isCheckpointing
+    const mayCheckpoint = !this.#isCheckpointing && clock.now() >= this.#retryMs
     const missing = await files.missing()
     if (this.#isStopped) return
     if (missing[0] === undefined) {
@@ -97,7 +103,7 @@ export class FileWatch {
   }
 
   async #checkpoint(missing: readonly RequiredFile[]): Promise<void> {
-    const { files, node } = this.#options
+    const { files, node, clock } = this.#options
     if (node.member?.state.isRunning !== true || node.member.checkpointer === null) return
     this.#isCheckpointing = true
     try {
@@ -107,7 +113,9 @@ export class FileWatch {
     } catch (cause) {
       const { code, message } = cause as EpaxosError
       // The end of an epoch aborts a checkpoint, and the next check begins another.
-      if (code === ErrorCode.closed || code === ErrorCode.notReady || ++this.#failures < MAX_FAILURES) return
+      if (code === ErrorCode.closed || code === ErrorCode.notReady) return
+      this.#retryMs = clock.now() + RETRY_MS
+      if (++this.#failures < (code === ErrorCode.diskFull ? MAX_SPACE_FAILURES : MAX_FAILURES)) return
       throw new EpaxosError(ErrorCode.storage, `${this.#lostPath} was deleted or replaced; ${message}`, { cause })
     } finally {
       this.#isCheckpointing = false

@@ -1,14 +1,16 @@
 /** Files of a running replica are deleted or replaced. A copy of its directory stands for what kill -9 would leave. */
-import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs'
+import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
 import type { Logger } from '../../../../src/consensus/node/base/logger.ts'
 import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
+import { Checkpointer } from '../../../../src/consensus/node/checkpoints/checkpointer.ts'
 import type { ReplicaOptions } from '../../../../src/consensus/node/options.ts'
 import { Replica } from '../../../../src/consensus/node/replica.ts'
 import { JOURNAL_KINDS, type JournalKind } from '../../../../src/consensus/storage/journal.ts'
 import { RequiredFiles } from '../../../../src/consensus/storage/required-files.ts'
+import { DiskSpace } from '../../../../src/consensus/storage/space.ts'
 import { withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { requiring } from '../../../support/requirements.ts'
@@ -101,6 +103,24 @@ RequiredFiles.of = async (directory, ...others) => {
   return files
 }
 const checksOf = (data: string) => checks.get(data) ?? 0
+
+/** The data directories that have room for writes, but not for a checkpoint of a large state. */
+const short = new Set<string>()
+const { of: spaceOf } = DiskSpace
+DiskSpace.of = async (directory, ...others) => {
+  const space = await spaceOf(directory, ...others)
+  const free = space.free.bind(space)
+  space.free = async () => (short.has(directory) ? 10 << 20 : free())
+  return Object.defineProperties(space, { nearlyFullBytes: { value: 4 << 20 }, fullBytes: { value: 1 << 20 } })
+}
+
+let repairsWithoutSpace = 0
+const { repair } = Checkpointer.prototype
+Checkpointer.prototype.repair = function () {
+  const repaired = repair.call(this)
+  repaired.catch(({ code }) => code === 'disk_full' && repairsWithoutSpace++)
+  return repaired
+}
 
 /** Waits for a whole check. A closed file is recognized as replaced only if a check has seen it before. */
 function checked(subject: Subject, data: string): Promise<void> {
@@ -218,6 +238,46 @@ test('a shutdown during the repair waits for it', () =>
     remove(join(data, 'journal/1'))
     await closed
     await assertRestartsWith(subject.acknowledged, data)
+  }))
+
+test('touch raises no alarm', () =>
+  withSingle({}, async (subject, data) => {
+    await fill(subject, data, 'file', true)
+    await checked(subject, data)
+    for (const name of FILES.file) utimesSync(join(data, name), 1, 1)
+    await checked(subject, data)
+    assert.equal(subject.losses, [])
+  }))
+
+test('a change of epoch right after the loss of a checkpoint does not end the repair', () =>
+  withSingle({ checkpointIntervalBytes: 1 << 20 }, async (subject, data) => {
+    await subject.write(LARGE, LARGE, LARGE, LARGE)
+    // A backup would leave its checkpoint open.
+    await subject.writeUntil(() => subject.replica.metrics().checkpoints > 0, 'a checkpoint')
+    await checked(subject, data)
+    const numbers = readdirSync(join(data, 'checkpoints')).map(Number).filter(Boolean)
+    remove(join(data, 'checkpoints', `${Math.max(...numbers)}`))
+    for (const isReadOnly of [true, false])
+      await requestsOf(subject.replica).change({ kind: 'writes', isReadOnly }, false)
+    await checked(subject, data)
+    await until(() => subject.isRepaired || subject.losses.length === 0, 'the repair')
+    const copy = copyOf(data)
+    // After a change, the membership has the address, so the copy listens on the same port.
+    await subject.replica.close()
+    await assertRestartsWith(subject.acknowledged, copy)
+  }))
+
+test('the repair waits for space', () =>
+  withSingle({}, async (subject, data) => {
+    subject.machine.snapshot = () => [Buffer.from(`${subject.machine.count}`.padEnd(12 << 20))]
+    await fill(subject, data, 'file', true)
+    short.add(data)
+    await checked(subject, data)
+    remove(join(data, 'checkpoints/1'))
+    await until(() => repairsWithoutSpace > 3 || subject.isRepaired, 'four attempts', 30_000)
+    short.delete(data)
+    await until(() => subject.isRepaired, 'the repair', 30_000)
+    await assertRestartsWith(subject.acknowledged, copyOf(data))
   }))
 
 test('stops if it cannot write a checkpoint', () =>
