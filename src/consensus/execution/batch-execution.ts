@@ -494,7 +494,8 @@ export class BatchExecution {
   }
 
   #fail(resource: Resource): number {
-    this.#results?.exceed(resource, { ...this.#account.total, work: this.#account.maxWriteWork })
+    const { total, maxWork, maxWriteWork } = this.#account
+    this.#results?.exceed(resource, { ...total, work: Math.max(maxWork, maxWriteWork) })
     return 0
   }
 

@@ -79,6 +79,46 @@ test('writes that wait for their share for longer than a request timeout all suc
     SCALED,
   ))
 
+test('a write that has waited for its share for over a request timeout never runs after its client has closed', () =>
+  withBusySites(
+    200,
+    async ({ sites: [site, other], sleep }) => {
+      const twice = (key: string) => [script(key), script(key)]
+      const crowd = Promise.all(range(40).map((id) => site.redis().pipeline(twice(`${id}`))))
+      const leaves = site.redis()
+      leaves.pipeline(twice('k')).catch(() => {})
+      await sleep(4000)
+      leaves.end()
+      await sleep(1)
+      assert.equal(
+        await other.redis().pipeline([
+          ['get', 'k'],
+          ['set', 'k', '10'],
+        ]),
+        [null, 'OK'],
+      )
+      await crowd
+      await sleep(2000)
+      assert.is(await other.redis().call('get', 'k'), '10')
+    },
+    SCALED,
+  ))
+
+test('across regions, steady pipelines with one costly write among cheap ones halt only in their first round', () =>
+  withBusySites(
+    150,
+    async ({ sites: [site] }) => {
+      const connections = range(40).map(() => site.redis())
+      const pipeline = (id: number) => [...range(9).map((at) => ['incr', `${id}/${at}`]), script(`${id}`)]
+      const round = () => Promise.all(connections.map((redis, id) => redis.pipeline(pipeline(id))))
+      await round()
+      const before = workResends(site)
+      await round()
+      assert.equal([await round(), workResends(site)], [Array(40).fill(Array(10).fill(3)), before])
+    },
+    { speed: 10 },
+  ))
+
 test('across regions, the rare expensive writes of a few shared connections need no second attempt', () =>
   withBusySites(
     80,

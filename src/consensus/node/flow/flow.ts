@@ -13,6 +13,9 @@ const MAX_COMMAND_BYTES = 1024
 /** Each cheap request divides the predicted work of the next command by this. */
 const DECAY = 16
 
+/** Each request leaves this part of the recent peak of the work, which so lasts for a few hundred requests. */
+const PEAK_KEPT = 1 - 1 / 256
+
 /** A client that ends its input this long after its last request has given up. One that half-closes does so at once. */
 export const GIVE_UP_MS = 500
 
@@ -21,6 +24,8 @@ export const GIVE_UP_MS = 500
  * predicts the work of the input from the last commands.
  */
 export class Flow {
+  /** The most work that the state machine has metered for one recent request, in ns. Only this class changes it. */
+  peakWork = 0
   readonly #scheduler: Scheduler
   readonly #contender = new Contender()
   #kind = ''
@@ -140,6 +145,7 @@ export class Flow {
       this.#flightWork -= work
       const extraWork = Math.ceil(this.#meteredNs / UNIT_NS) + resultBytes
       if (resultBytes > 0) {
+        this.peakWork = Math.max(this.#meteredNs, Math.floor(PEAK_KEPT * this.peakWork))
         // The size of a command predicts its own work, and not that of smaller commands after it.
         const usual = Math.ceil(Math.max(extraWork - bytes, 0) / (this.#meteredCommands || commands || 1))
         if (contender.isNewcomer) this.#learnFirst(usual)

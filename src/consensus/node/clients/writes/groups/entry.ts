@@ -115,6 +115,8 @@ export class OpenStream {
   spareHolder: Entry | null = null
   /** When the resends last made progress, in ms. */
   progressMs = 0
+  /** Whether its groups wait for their share of work beyond {@link deadlineMs}. */
+  isOverdue = false
   /** No parked group times out before this time, in ms, because the resends have made progress. */
   deadlineMs = 0
 

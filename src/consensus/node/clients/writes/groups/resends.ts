@@ -114,6 +114,7 @@ export class Resends {
     if (halt?.reason === 'growth') stream.likelyGrowth = remainder.extraGrowth
     if (bytes > 0 || (isFirst && halt?.reason !== 'order')) {
       stream.progressMs = nowMs
+      stream.isOverdue = false
       stream.deadlineMs = nowMs + this.#options.requestTimeoutMs
     }
     if (remainder.count === 0) this.#finish(entry, Status.deferred, halt === undefined)
@@ -146,10 +147,14 @@ export class Resends {
     const { requestTimeoutMs, workShares } = this.#options
     for (const entry of this.parked) {
       const stream = entry.stream as OpenStream
-      const mayWait = !workShares.admits(entry) && nowMs < stream.progressMs + (SHARE_TIMEOUTS - 1) * requestTimeoutMs
       // The memory budget ends its own waits, by disconnecting the clients that cause them.
-      if (mayWait || entry.room?.isWaiting === true) stream.deadlineMs = nowMs + requestTimeoutMs
+      if (entry.room?.isWaiting === true) stream.deadlineMs = nowMs + requestTimeoutMs
       entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
+      const next = stream.entries[stream.sent] ?? entry
+      if (!workShares.admits(next) && nowMs < stream.progressMs + (SHARE_TIMEOUTS - 1) * requestTimeoutMs) {
+        entry.deadlineMs = Math.max(entry.deadlineMs, nowMs + requestTimeoutMs)
+        stream.isOverdue = stream.deadlineMs <= nowMs
+      }
       if (entry.deadlineMs <= nowMs) this.giveUp(entry, TIMED_OUT)
     }
   }
@@ -173,7 +178,9 @@ export class Resends {
     const entry = stream.entries[stream.sent] as Entry
     // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
     const { signal, account } = entry.requester
-    const isGone = signal?.aborted || (account?.isClosed && (entry.remainder?.lacksReplyRoom || entry.neededWork > 0))
+    // A client that has ended its input after a long wait may have written elsewhere since.
+    const hasGivenUp = stream.isOverdue && account?.hasEnded
+    const isGone = signal?.aborted || hasGivenUp || (account?.isClosed && entry.remainder?.lacksReplyRoom)
     if (entry.waiters.length === 0 || isGone === true) this.giveUp(entry, TIMED_OUT)
     else if (!this.#hasPredecessor(stream, stream.sent)) this.#finish(entry, Status.deferred)
     else {

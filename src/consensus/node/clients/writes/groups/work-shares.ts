@@ -15,6 +15,9 @@ const TAKEN_PART = 1 / 4
 /** A trial allows this multiple of the work that is predicted. */
 const MARGIN = 2
 
+/** An average hides one costly write among cheap ones, so the recent peak counts too, up to this part of the limit. */
+const MAX_PEAK_PART = 1 / 64
+
 /** A retrial is this many times as large as the trial that was too small. */
 const RETRIAL_FACTOR = 8
 
@@ -50,9 +53,10 @@ export class WorkShares {
     // Only the connections of the scheduler have a prediction. An embedding application bounds its own calls.
     if (isExpensive || writeCommands === 0 || requester.account === undefined) return maxWork
     this.#baseWork = Math.min(maxWork, MAX_BASE_WORK)
-    const extraWork = MARGIN * requester.account.flow.extraWork
-    const groupWork = MARGIN * (bytes + count * COMMAND_WORK) + count * extraWork
-    const predicted = UNIT_NS * (groupWork + (LIGHT_WORK + extraWork) / TRIAL_SHARE)
+    const { extraWork, peakWork } = requester.account.flow
+    const ofPeak = Math.min(MARGIN * peakWork, MAX_PEAK_PART * this.#baseWork)
+    const ofWrite = UNIT_NS * (LIGHT_WORK + MARGIN * extraWork) + ofPeak
+    const predicted = ofWrite / TRIAL_SHARE + MARGIN * UNIT_NS * (bytes + count * (COMMAND_WORK + extraWork))
     // A few writes cannot use the whole trial of their group.
     const usable = Math.min(writeCommands * TRIAL_SHARE, 1)
     let added = neededWork
