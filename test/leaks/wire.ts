@@ -53,7 +53,8 @@ export class Wire {
   }
 
   reset(): void {
-    this.#tcp.resetAndDestroy()
+    // After the server's end, the socket ends too. A reset then fails, and its handle keeps Node from ever exiting.
+    if (!this.#socket.writableEnded) this.#tcp.resetAndDestroy()
     this.#socket.destroy()
   }
 
