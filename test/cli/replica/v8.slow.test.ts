@@ -78,12 +78,15 @@ test('the young generation grows to 32 MiB and no further, unless the operator h
     tuneV8(() => 0)
     const survivors = new Array(1000)
     let mib = 0
+    let lastUsedBytes = 0
     for (let i = 0; i < 20_000; i++) {
       survivors[i % survivors.length] = new Array(1000).fill(i)
       if (i % 20 !== 0) continue
       await new Promise(setImmediate)
       const young = getHeapSpaceStatistics().find((space) => space.space_name === 'new_space')
-      mib = Math.max(mib, Math.round(young.space_size / 2 ** 20))
+      // V8 can add single pages beyond any limit until its next collection, so only the size after one counts.
+      if (young.space_used_size < lastUsedBytes) mib = Math.max(mib, Math.round(young.space_size / 2 ** 20))
+      lastUsedBytes = young.space_used_size
     }
     console.log(mib)`
   const youngMib = (flags: string[], options = '') => {
