@@ -116,7 +116,7 @@ export class Fixture {
   #stamped(command: Uint8Array): Uint8Array {
     stampCommand(command, 0, command.length, () => NOW_MS, {
       seeds: new Seeds(1, 2),
-      times: new UniqueTimes(),
+      times: new UniqueTimes({ localUs: 0 }),
       format: LATEST_FORMAT,
     })
     return command

@@ -7,7 +7,12 @@ import { BACKLOG } from '../consensus/transport/links.ts'
  * Calls `hangUp` at each outage (outages.md), and closes the connections in the accept backlog, unread.
  * Returns a function that unsubscribes.
  */
-export function hangUpOnOutage(replica: Requests, server: Server, runtime: Runtime, hangUp: () => void): () => void {
+export function hangUpOnOutage(
+  replica: Requests,
+  server: Server,
+  runtime: Runtime,
+  hangUp: (isCutOff: boolean) => void,
+): () => void {
   /** How many connections may still be in the backlog since the outage. */
   let stale = 0
   server.on('connection', (socket) => {
@@ -21,8 +26,8 @@ export function hangUpOnOutage(replica: Requests, server: Server, runtime: Runti
       if (stale === before) stale = 0
       else check(stale)
     })
-  return replica.onOutage(() => {
-    hangUp()
+  return replica.onOutage((isCutOff) => {
+    hangUp(isCutOff)
     // Linux queues one connection more than it is asked to.
     stale = BACKLOG + 1
     check(null)

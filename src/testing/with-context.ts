@@ -20,5 +20,6 @@ export function withContext<Result>(context: CallContext, run: () => Result): Re
     if (Number.isSafeInteger(value) && value >= 0) continue
     throw new EpaxosError(ErrorCode.configuration, `invalid ${name}: must be a non-negative integer, got ${value}`)
   }
-  return inContext(context.agreedTime ?? null, context.machineVersion ?? null, run)
+  const { agreedTime, machineVersion = null } = context
+  return inContext(agreedTime === undefined ? null : () => agreedTime, machineVersion, run)
 }

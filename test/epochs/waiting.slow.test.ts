@@ -163,7 +163,7 @@ for (const event of ['an outage', 'a shutdown', 'a half-close', 'a closed connec
       const account = runner.shared.memoryBudget.open()
       const write = ask(site, INCREMENT, 'log', { ...ANY_REQUESTER, account })
       assert.is(await within(800, write), undefined)
-      if (event === 'an outage') runner.shared.listeners.outage.emit()
+      if (event === 'an outage') runner.shared.listeners.outage.emit(false)
       else if (event === 'a shutdown') void runner.close()
       else if (event === 'a half-close') account.hasEnded = true
       else if (event === 'a closed connection') account.close()

@@ -128,6 +128,44 @@ export const RECURRING: readonly Recurring[] = [
     },
   },
   {
+    name: 'a transaction under WATCH, which commits, aborts and is abandoned',
+    counts: { clients: 24 },
+    lanes: 24,
+    async repeat(cluster, n) {
+      const wire = await redis(cluster, n % 3)
+      const key = unique(n)
+      const [watch, exec] = [`WATCH ${key}\r\n`, `MULTI\r\nDEL ${key}\r\nEXEC\r\n`]
+      await wire.ask(`${watch}SET ${key} 1\r\n${exec}`, /\*-1\r\n$/)
+      await wire.ask(watch + exec, /\*1\r\n:1\r\n$/)
+      await wire.ask(watch, /^\+OK/)
+      await wire.send(exec)
+      wire.reset()
+    },
+  },
+  {
+    name: 'a MiB of written keys, which replicas remember for WATCH',
+    counts: { caches: 1 },
+    async repeat(cluster, n) {
+      const wire = await redis(cluster, n % 3)
+      const script = "for _ = 1, 128 do redis.call('set', KEYS[1], '') end return redis.call('del', KEYS[1])"
+      await wire.ask(encodeCommand(['EVAL', script, '1', unique(n).padEnd(8190, 'x')]), /^:1/)
+      await wire.end()
+      await until(async () => (await cluster.call('recentBytes')) <= 16 * MIB, 'the recent writes to be trimmed')
+    },
+    expired: (cluster) => until(async () => (await cluster.call('recentBytes')) < MIB, 'the last trim'),
+  },
+  {
+    name: 'a script that asks for the time on 10,000 new keys, which replicas remember',
+    counts: { caches: 1 },
+    async repeat(cluster, n) {
+      const wire = await redis(cluster, n % 3)
+      const keys = Array.from({ length: 10_000 }, (_, i) => unique(10_000 * n + i))
+      await wire.ask(encodeCommand(['EVAL', "return #redis.call('time')", '10000', ...keys]), /^:2/)
+      await wire.end()
+    },
+    expired: (cluster) => until(async () => (await cluster.call('timesBytes')) < 1000, 'the last fold'),
+  },
+  {
     name: 'a read of 500 new keys',
     counts: { clients: 3 },
     bound: { count: 30, bytes: 2 * MIB },

@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { getHeapSpaceStatistics, getHeapStatistics } from 'node:v8'
 import { connect, KeyValueStore, Replica, type ReplicaOptions, serveClients, serveRedis } from '../../src/index.ts'
+import { Code, item, WRITES_KEY } from '../../src/store/encoding/commands.ts'
 import { until } from '../support/until.ts'
 import type { Sample } from './level.ts'
 
@@ -25,9 +26,10 @@ const setup: Setup = JSON.parse(process.argv[2] as string)
 
 async function open(id: number) {
   const { options, clientPort, redisPort } = setup.replicas[id] as Setup['replicas'][number]
+  const machine = new KeyValueStore()
   const replica = await Replica.open({
     ...options,
-    machine: new KeyValueStore(),
+    machine,
     onFailure: (error) => {
       throw error
     },
@@ -35,11 +37,21 @@ async function open(id: number) {
   const common = { host: '127.0.0.1', secret: options.secret }
   const http = await serveClients(replica, { ...common, port: clientPort })
   const redis = await serveRedis(replica, { ...common, port: redisPort })
-  return { replica, servers: [http, redis] }
+  return { replica, machine, servers: [http, redis] }
 }
 
 const members = await Promise.all(setup.replicas.map((_, id) => open(id)))
 const member = (id: number) => members[id] as (typeof members)[number]
+
+/**
+ * Replicas let the recent writes grow to 1 MiB, which is far above the tolerances. No `EXEC` is in flight during a
+ * sample, so the command that trims them need not be ordered. Their own row checks that replicas propose it.
+ */
+function trimRecentWrites({ bookkeeping }: KeyValueStore): void {
+  const prefix = BigUint64Array.from(bookkeeping.progress?.executed.vector ?? [], BigInt)
+  const command = item(Code.forgetWrites, WRITES_KEY, new Uint8Array(prefix.buffer))
+  bookkeeping.apply(command, 0, command.length)
+}
 
 /** What the canary has leaked. */
 const kept: unknown[] = []
@@ -71,11 +83,23 @@ const ACTIONS = {
     await client.close()
   },
 
-  /** Takes a checkpoint on each replica, which trims its journal, and measures after a collection. */
+  /** The memory of the recent writes on the replica that has the most. */
+  async recentBytes(): Promise<number> {
+    return Math.max(...members.map(({ machine }) => machine.recent.bytes))
+  },
+
+  /** What the times of keys add to the checkpoints of all replicas, in bytes. */
+  async timesBytes(): Promise<number> {
+    for (const { machine } of members) trimRecentWrites(machine)
+    return Buffer.concat(members.flatMap(({ machine }) => [...machine.bookkeeping.capture()])).length
+  },
+
+  /** Trims the journal of each replica by a checkpoint, and its recent writes, and measures after a collection. */
   async sample(): Promise<Sample> {
     await ACTIONS.ready()
     let state = 0
-    for (const { replica } of members) {
+    for (const { replica, machine } of members) {
+      trimRecentWrites(machine)
       const backup = await replica.backup()
       state = backup.bytes
       await backup.close()

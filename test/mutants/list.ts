@@ -21,10 +21,12 @@ import { COST } from './replica/cost.ts'
 import { DIVERGENCE } from './replica/divergence.ts'
 import { EXECUTION } from './replica/execution.ts'
 import { FORMATS } from './replica/formats.ts'
+import { KEY_TIMES } from './replica/key-times.ts'
 import { LONG_STRINGS } from './replica/long-strings.ts'
 import { MEMBERS } from './replica/members.ts'
 import { OUTAGES } from './replica/outages.ts'
 import { PROPOSALS } from './replica/proposals.ts'
+import { RECENT_WRITES } from './replica/recent-writes.ts'
 import { REGIONS } from './replica/regions.ts'
 import { RESOURCE_USE } from './replica/resources.ts'
 import { SCHEDULER } from './replica/scheduler.ts'
@@ -64,6 +66,8 @@ export const MUTANTS: readonly Mutant[] = [
   ...PROPOSALS,
   ...READ_MUTANTS,
   ...WATCHING,
+  ...RECENT_WRITES,
+  ...KEY_TIMES,
   ...TIME,
   ...APPLICATIONS,
   ...REGIONS,

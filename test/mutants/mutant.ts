@@ -48,7 +48,13 @@ export type Detector =
       readonly replicas?: number
       readonly variant?: Variant
       /** A scripted scenario to run instead of drawn options. */
-      readonly scenario?: keyof typeof STREAMS | keyof typeof LOADS | 'fastClock' | 'longStrings' | 'mixedBinaries'
+      readonly scenario?:
+        | keyof typeof STREAMS
+        | keyof typeof LOADS
+        | 'fastClock'
+        | 'longStrings'
+        | 'mixedBinaries'
+        | 'watchAndLearner'
     }
   | {
       readonly by: 'story'

@@ -7,7 +7,8 @@ import { FootprintBuilder } from '../../src/core/engine/footprint.ts'
 import { KeyValueStore } from '../../src/embedded/key-value-store.ts'
 import { mayDo } from '../../src/store/commands/permission.ts'
 import * as calls from '../../src/store/encoding/calls.ts'
-import { getCommand, putCommand, sequenceCommand } from '../../src/store/encoding/commands.ts'
+import { getCommand, sequenceCommand } from '../../src/store/encoding/commands.ts'
+import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { parseGrant, Roles } from '../../src/store/encoding/roles.ts'
 import { jsonCall } from '../../src/store/json/call.ts'
 import type { JsonCommands } from '../../src/store/json/types.ts'
@@ -70,10 +71,12 @@ test('calls and Redis commands see each other', () => {
   assert.is(store.call('get', 'n'), undefined)
 })
 
-test('a call has the footprint of a put or a get of its keys, with their namespaces and hash tags', () => {
+test('a call has the footprint of a write or a read of its keys, with their namespaces and hash tags', () => {
   const store = new Store()
   for (const key of ['plain', 'user:1', '{cart}:items']) {
-    assert.equal(store.footprintOf(jsonCall('set', [key, 1]).command), store.footprintOf(putCommand(key, '1')))
+    // A write may ask for the time, as `XADD` may.
+    const entry = dataCommand('xadd', [key], ['*', 'f', 'v'], 2)
+    assert.equal(store.footprintOf(jsonCall('set', [key, 1]).command), store.footprintOf(entry))
     assert.equal(store.footprintOf(jsonCall('get', [key]).command), store.footprintOf(getCommand(key)))
   }
   const reserved = 'locks/a/token'

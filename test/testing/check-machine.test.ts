@@ -436,6 +436,17 @@ test('passes a jsonMachine, whose calls are typed', () => {
   assert.is(thrownBy(() => checkMachine(seats, [['free', '1A']])).code, 'bad_command')
 })
 
+test('passes a read of the agreed time beside a later write of another key', () => {
+  const machine = jsonMachine({ ...seats.commands, now: { keys: (seat: string) => [seat], read: () => agreedTime() } })
+  const calls = [
+    ['now', '1A'],
+    ['hold', '1B', 'Bob'],
+    ['hold', '1B', 'Ada'],
+    ['now', '1B'],
+  ] as const
+  assert.equal(checkMachine(machine, calls), { pairs: 3 })
+})
+
 test('finds a JSON command that uses a variable outside of its keys', () => {
   let id = 0
   const machine = jsonMachine({ add: { keys: (key: string) => [key], run: () => ({ values: [++id] }) } })

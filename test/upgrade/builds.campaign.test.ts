@@ -12,6 +12,7 @@ import { freePorts } from '../support/ports.ts'
 import { requiring } from '../support/requirements.ts'
 import { type Build, buildOf, type Program, programOf, WORKING_TREE } from './builds.ts'
 import { BEFORE_RELEASES, RELEASE_COMMITS, RELEASED, SUPPORTED_RELEASES } from './commits.ts'
+import { connectRedis } from './directories.ts'
 import { Features } from './features.ts'
 import { NEXT, NEXT_FORMAT } from './next.ts'
 import { Operator } from './operator.ts'
@@ -43,7 +44,8 @@ async function withPatched(patches: readonly Patch[], body: (program: Program) =
 }
 
 function finalize(operator: Operator, features: Features, program: Program, format: number): Promise<void> {
-  return operator.step(async () => {
+  const connects = ALL.map((id) => () => connectRedis(operator.cluster.redisPort(id)))
+  const upgrade = async () => {
     features.formats = [features.formats[0], format]
     await operator.run(program, 'upgrade')
     for (const id of ALL) {
@@ -51,7 +53,9 @@ function finalize(operator: Operator, features: Features, program: Program, form
       await until(`replica ${id} is upgraded`, isUpgraded)
     }
     features.formats = [format, format]
-  })
+  }
+  // The early releases refuse commands during a change of epoch, which fails an open transaction.
+  return operator.step(format < 17 ? upgrade : () => features.watchDuring(connects, upgrade))
 }
 
 /**

@@ -11,7 +11,8 @@ const test = suite('the constants of the replicated code')
 const EXEMPT = new RegExp(
   [
     // These decide only the layout of memory, the size of a cache, or when something is done.
-    '^(slab|expiry-heap|expiry-totals|key-order|contents|maintenance|free-arrays|undo-log|prefetcher).ts ',
+    '^(slab|expiry-heap|expiry-totals|key-order|contents|maintenance|flushed-records).ts ',
+    '^(free-arrays|undo-log|prefetcher).ts ',
     '^(records|hash-index).ts (?!ENTRY_BYTES|POSITIONS)',
     '^batch-execution.ts (CLOCK_CHECK_WORK|MAINTENANCE_WORK|LONG_WORK|MAX_SCRATCH_BYTES)',
     '^(interpreter|resp-writer).ts (FIRST|KEPT)_BYTES',
@@ -19,7 +20,8 @@ const EXEMPT = new RegExp(
     ' (POOL_BYTES|MIN_PINNED_BYTES|LAGGING_SNAPSHOT_BYTES|SMALL_CHUNK_BYTES|SPARE_SLOTS|FIRST_CAPACITY)$',
     // One replica uses these for its own clients. If they affect a write, the write carries the outcome.
     '^(script-scopes|listeners|unique-times).ts ',
-    '^key-queries.ts PAGE_BYTES',
+    '^key-queries.ts (PAGE_BYTES|MAX_SKIPPED)',
+    '^(bookkeeping|recent-writes).ts ',
     '^notices.ts (?!MAX_NOTICE_PAYLOAD_BYTES)',
     ' (COMMAND_LIMITS|MAX_COUNTED_KEYS|MAX_HASHED_SNAPSHOT_BYTES)\\b',
     // These are texts of the help, and errors of the builders.
@@ -36,6 +38,7 @@ const RENAMED: Readonly<Record<string, string>> = {
   'commands.ts MAX_KEY_BYTES': 'Format.maxKeyBytes',
   'commands.ts MAX_STRING_BYTES': 'Format.maxStringBytes',
   'bit-fields.ts MAX_BYTES': 'Format.maxStringBytes',
+  'field-ttls.ts MAX_REMOVED': 'field-times.ts MAX_REMOVED',
   'introspection.ts FEW.hash': 'members.ts MAX_COMPACT_ENTRIES.hash',
   'introspection.ts FEW.set': 'members.ts MAX_COMPACT_ENTRIES.set',
   'introspection.ts FEW.zset': 'members.ts MAX_COMPACT_ENTRIES.zset',

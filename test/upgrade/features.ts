@@ -155,7 +155,7 @@ export class Features {
    * @param id occurs in no other call
    */
   async tryAll(connect: () => Connection, id: string): Promise<void> {
-    const [redis, subscriber] = [connect(), connect()]
+    const [redis, subscriber, watcher] = [connect(), connect(), connect()]
     const direct = featuresOf(id)
       .filter(({ scripts }) => scripts === undefined)
       .map((feature) => this.#try(feature, redis, feature.command))
@@ -163,9 +163,15 @@ export class Features {
       const keys = [`reply/${id}/${i}`, ...feature.command.slice(1, 2)]
       return this.#try(feature, redis, ['eval', STORING, `${keys.length}`, ...keys, ...feature.command])
     })
-    const outcomes = await Promise.allSettled([...direct, ...scripted, this.#publish(redis, subscriber, id)])
+    const outcomes = await Promise.allSettled([
+      ...direct,
+      ...scripted,
+      this.#publish(redis, subscriber, id),
+      this.#watch(watcher, redis, id),
+    ])
     redis.disconnect()
     subscriber.disconnect()
+    watcher.disconnect()
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
   }
 
@@ -174,6 +180,41 @@ export class Features {
     assert.equal(this.#wrong, [], `unexpected replies: ${this.#wrong.join('; ')}`)
     const replies = await Promise.all(this.#effects.map(([read]) => replyTo(redis, read)))
     for (const [i, [read, reply]] of this.#effects.entries()) assert.is(replies[i], reply, shown(read))
+  }
+
+  /** Keeps two `WATCH`es open on each replica during an upgrade: one of a key that is then rewritten, and one not. */
+  async watchDuring(connects: readonly (() => Connection)[], upgrade: () => Promise<void>): Promise<void> {
+    const writer = (connects[0] as () => Connection)()
+    const watchers = connects.flatMap((connect) => ['rewritten', 'untouched'].map((key) => ({ key, redis: connect() })))
+    try {
+      await writer.call('mset', 'rewritten', '1', 'untouched', '1')
+      for (const { key, redis } of watchers) await redis.call('watch', key)
+      await upgrade()
+      await writer.call('set', 'rewritten', '1')
+      for (const { key, redis } of watchers) {
+        const reply = await execOf(redis, 'committed')
+        if (key === 'untouched') assert.is(reply, 'OK', 'an open WATCH survives the upgrade')
+        else if (this.formats[0] >= 17) assert.is(reply, 'null', 'an open WATCH sees a write after the upgrade')
+      }
+    } finally {
+      for (const redis of [writer, ...watchers.map(({ redis }) => redis)]) redis.disconnect()
+    }
+  }
+
+  /** In every format, a write that the replica has executed aborts the transaction. */
+  async #watch(watcher: Connection, writer: Connection, id: string): Promise<void> {
+    const [min] = this.formats
+    const key = `guard/${id}`
+    await writer.call('set', key, '1')
+    await watcher.call('watch', key)
+    await writer.call('set', key, '1')
+    this.#compare(
+      { since: 0, command: ['exec', key], before: /^null$/, after: /^null$/ },
+      min,
+      await execOf(watcher, key),
+    )
+    await watcher.call('watch', key)
+    if ((await execOf(watcher, key)) === 'OK') this.#effects.push([['get', key], 'done'])
   }
 
   async #try(feature: Feature, redis: Connection, words: readonly string[]): Promise<void> {
@@ -208,6 +249,13 @@ function replyTo(redis: Connection, words: readonly string[]): Promise<string> {
     if (error.name !== 'ReplyError' || UNAVAILABLE.test(error.message)) throw error
     return `-${error.message}`
   })
+}
+
+/** Sets a key in a transaction, and returns the reply to `EXEC`. */
+async function execOf(redis: Connection, key: string): Promise<string> {
+  await redis.call('multi')
+  await redis.call('set', key, 'done')
+  return await replyTo(redis, ['exec'])
 }
 
 function shown(words: readonly string[]): string {

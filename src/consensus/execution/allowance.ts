@@ -85,6 +85,17 @@ export interface GroupAllowance extends Allowance {
   readonly hasMoveRoom?: boolean
   /** The stream to which the group belongs, if any. */
   readonly stream: StreamPlace | undefined
+  /** Absent or null if no command of the group depends on expiries, or the agreed time is unknown. */
+  readonly check?: ExpiryCheck | null
+}
+
+/** What the coordinator of a group assumes about the entries that it accesses (expiry-check.ts). */
+export interface ExpiryCheck {
+  /** No entry is due at this time, in ms since 1970, which has certainly passed. */
+  readonly passedMs: number
+  /** Its multi-key commands name `count` entries that expire within `spanMs` after that time, or none of them. */
+  readonly spanMs: number
+  readonly count: number
 }
 
 /** Why a group stopped before its end. */
@@ -92,9 +103,9 @@ export interface Halt {
   /**
    * `work`, `reply`, `growth`: too little of the resource was left for the next command. `order`: that command is
    * not next in its stream. `closed`: its pooled stream is closed, so it never will be. `machine`: a command called
-   * `ResultBuffer.halt`, so the rest is refused instead of resent.
+   * `ResultBuffer.halt`, so the rest is refused instead of resent. `expiry`: its {@link ExpiryCheck} has failed.
    */
-  readonly reason: Exclude<Resource, 'memory'> | 'order' | 'closed' | 'machine'
+  readonly reason: Exclude<Resource, 'memory'> | 'order' | 'closed' | 'machine' | 'expiry'
   /** How much of the resource the next command needs at least. */
   readonly needed: number
   /** The next command needs more than `GroupAllowance.room`, and asks for it as a move. */

@@ -1,9 +1,10 @@
 import { type ChainStep, type GroupReports, type Halt, type Overrun, RESOURCES, type Resource } from './allowance.ts'
 import { complete, consumeForwarded, type StepPosition } from './chains.ts'
+import { haltFor } from './expiry-check.ts'
 import { GroupAccount } from './group-allowance.ts'
 import { GroupReader } from './group-reader.ts'
-import { GroupKind } from './groups.ts'
-import type { StateMachine } from './machine.ts'
+import { GROUP_HEADER_BYTES, GroupKind } from './groups.ts'
+import type { MachineExpiries, StateMachine } from './machine.ts'
 import { Prefetcher } from './prefetcher.ts'
 import { InstanceReads } from './read-trials.ts'
 import { NOT_WANTED, NOTHING, ResultBuffer } from './result-buffer.ts'
@@ -140,6 +141,8 @@ export class BatchExecution {
   onOverrun: ((overrun: Overrun, command: Uint8Array) => void) | undefined
   readonly reads = new InstanceReads()
   readonly #machine: StateMachine
+  /** Those of the machine, once it has a state. */
+  #expiries: MachineExpiries | null | undefined
   readonly #sessions: SessionRegistry
   readonly #majority: number
   readonly #reconfigure: (membership: Uint8Array) => boolean
@@ -278,9 +281,16 @@ export class BatchExecution {
     if (group.kind === GroupKind.forwarded && !this.#skipToFirstCopy()) return
     this.commands += group.count
     this.#session = undefined
-    this.#account.beginGroup(group.readAllowance(), this.#machine.sizes?.liveBytes ?? 0)
-    const { stream } = this.#account.total
+    const allowance = group.readAllowance()
+    this.#account.beginGroup(allowance, this.#machine.sizes?.liveBytes ?? 0)
+    const { stream, check } = this.#account.total
     this.#halt = stream === undefined ? null : enterStream(this.#sessions, group, stream)
+    this.#expiries ??= this.#machine.timestamps?.expiries
+    const expiries = this.#expiries
+    if (expiries?.checks) {
+      expiries.checks.times.passedMs = allowance === null ? Number.POSITIVE_INFINITY : (check?.passedMs ?? 0)
+      if (check) this.#halt ??= haltFor(expiries, this.#bytes, group.sessionStart - GROUP_HEADER_BYTES, check)
+    }
     this.#completed = this.#groupWork = this.#worked = 0
     this.#defersReads = false
     this.#lastWrite = null

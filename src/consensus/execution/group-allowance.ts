@@ -2,7 +2,7 @@
  * The allowance of a group (groups.ts): its encoding, and the account of what the group has used. The replica that
  * accepts a group appends the allowance, so clients need not know of it. It consists of the flags in the header, and of
  * five u32 after the commands: work in µs, memory, reply, growth and room. In a pooled stream, the three fields of
- * `ChainStep` precede them as u64.
+ * `ChainStep` precede them as u64. An `ExpiryCheck` comes first, as u64, u32 and u32.
  */
 
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../core/base/bytes.ts'
@@ -11,6 +11,7 @@ import {
   type ChainStep,
   type CommandLimits,
   type Excess,
+  type ExpiryCheck,
   type GroupAllowance,
   type Halt,
   NO_LIMITS,
@@ -29,35 +30,52 @@ const Flag = { allowance: 1, replyIsFinal: 2, session: 4, step: 8, trial: 16, mo
 const MAX_FLAGS = 127
 const PLACES = Flag.session | Flag.step
 
+/** The flag and the size of an `ExpiryCheck`, which the limits above do not include. */
+const HAS_CHECK = 128
+export const CHECK_BYTES = 16
+
 /** The size of the allowance, by the flags of its group. */
-export const ALLOWANCE_SIZES: Uint8Array = Uint8Array.from({ length: MAX_FLAGS + 1 }, (_, flags) =>
-  flags === 0 ? 0 : flags & Flag.step ? MAX_ALLOWANCE_BYTES : ALLOWANCE_BYTES,
+export const ALLOWANCE_SIZES: Uint8Array = Uint8Array.from({ length: HAS_CHECK + MAX_FLAGS + 1 }, (_, flags) =>
+  flags === 0 ? 0 : (flags & HAS_CHECK ? CHECK_BYTES : 0) + (flags & Flag.step ? MAX_ALLOWANCE_BYTES : ALLOWANCE_BYTES),
 )
 
 const NO_LIMIT = 0xffff_ffff
 
 /** Whether these are the flags of a group with an allowance. A group without one has none. */
 export function areAllowanceFlags(flags: number): boolean {
-  return (flags & Flag.allowance) !== 0 && flags <= MAX_FLAGS && (flags & PLACES) !== PLACES
+  return (flags & Flag.allowance) !== 0 && flags <= HAS_CHECK + MAX_FLAGS && (flags & PLACES) !== PLACES
 }
 
 /**
  * Appends an allowance to the client's group `bytes[start, end)`, in place, and returns the new end. There must be room
- * for {@link MAX_ALLOWANCE_BYTES} after it.
+ * for {@link MAX_ALLOWANCE_BYTES} and {@link CHECK_BYTES} after it.
  */
 export function appendAllowance(bytes: Uint8Array, start: number, end: number, allowance: GroupAllowance): number {
   const { work, memory, reply, growth, room, isReplyFinal, isTrial, hasMoveRoom, hasWorkCredit, stream } = allowance
   const limits = (isReplyFinal ? Flag.replyIsFinal : 0) | (isTrial ? Flag.trial : 0) | (hasMoveRoom ? Flag.moveRoom : 0)
   const order = stream === undefined ? 0 : stream === 'session' ? Flag.session : Flag.step
-  const at = typeof stream === 'object' ? writeStep(bytes, end, stream) : end
+  const stepAt = allowance.check ? writeCheck(bytes, end, allowance.check) : end
+  const at = typeof stream === 'object' ? writeStep(bytes, stepAt, stream) : stepAt
+  const extras = (hasWorkCredit ? Flag.workCredit : 0) | (allowance.check ? HAS_CHECK : 0)
   writeU32(bytes, start, at - start + ALLOWANCE_BYTES)
-  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | limits | (hasWorkCredit ? Flag.workCredit : 0) | order)
+  writeU16(bytes, start + GROUP_FLAGS_AT, Flag.allowance | limits | extras | order)
   writeU32(bytes, at, Math.min(Math.ceil(work / 1000), NO_LIMIT))
   writeU32(bytes, at + 4, Math.min(memory, NO_LIMIT))
   writeU32(bytes, at + 8, Math.min(reply, NO_LIMIT))
   writeU32(bytes, at + 12, Math.min(growth, NO_LIMIT))
   writeU32(bytes, at + 16, Math.min(room, NO_LIMIT))
   return at + ALLOWANCE_BYTES
+}
+
+function writeCheck(bytes: Uint8Array, at: number, { passedMs, spanMs, count }: ExpiryCheck): number {
+  writeU64(bytes, at, passedMs)
+  writeU32(bytes, at + 8, spanMs)
+  writeU32(bytes, at + 12, count)
+  return at + CHECK_BYTES
+}
+
+function readCheck(bytes: Uint8Array, at: number): ExpiryCheck {
+  return { passedMs: readU64(bytes, at), spanMs: readU32(bytes, at + 8), count: readU32(bytes, at + 12) }
 }
 
 function writeStep(bytes: Uint8Array, at: number, { chain, number, after }: ChainStep): number {
@@ -98,6 +116,7 @@ export class ReusedAllowance implements GroupAllowance {
   hasMoveRoom = false
   hasWorkCredit = false
   stream: StreamPlace | undefined = undefined
+  check: ExpiryCheck | null = null
 
   /** Decodes the allowance of the group that has these flags and ends at `end`. */
   read(bytes: Uint8Array, end: number, flags: number): this {
@@ -111,6 +130,7 @@ export class ReusedAllowance implements GroupAllowance {
     this.hasMoveRoom = (flags & Flag.moveRoom) !== 0
     this.hasWorkCredit = (flags & Flag.workCredit) !== 0
     this.room = readLimit(bytes, at + 16)
+    this.check = (flags & HAS_CHECK) === 0 ? null : readCheck(bytes, end - (ALLOWANCE_SIZES[flags] as number))
     if ((flags & Flag.step) !== 0) this.stream = readStep(bytes, at - STEP_BYTES)
     else this.stream = (flags & Flag.session) === 0 ? undefined : 'session'
     return this

@@ -12,9 +12,9 @@ import { callMachine } from './user-code.ts'
 
 /**
  * `machine` holds the bytes of all chunks, and `lengths` a `u64` for each. `lengths` is empty for a machine with
- * `keyspace`, which accepts any chunking.
+ * `keyspace`, which accepts any chunking. `recent` holds its `Bookkeeping`, which backups omit.
  */
-export const MACHINE_SECTIONS = ['machine', 'lengths'] as const
+export const MACHINE_SECTIONS = ['machine', 'lengths', 'recent'] as const
 
 const SMALL_CHUNK_BYTES = 16 << 10
 const NO_BYTES = new Uint8Array(0)
@@ -62,6 +62,7 @@ export function captureMachine(machine: StateMachine): MachineSnapshot {
     sections: [
       { name: 'machine', chunks },
       { name: 'lengths', chunks: inChunks(lengths, (length, out) => out.u64(length)) },
+      { name: 'recent', chunks: machine.keyspace?.bookkeeping?.capture() ?? [] },
     ],
     get waitingBytes() {
       try {
@@ -105,12 +106,18 @@ export function beginMachineRestore(
   const chunks = { [Symbol.iterator]: () => counted(machine, originalChunks(chunksOf)) }
   endBatch(machine)
   const restore = callMachine('beginRestore', () => machine.incremental?.beginRestore(chunks))
+  const recent = machine.keyspace?.bookkeeping?.beginRestore(chunksOf('recent'))
+  function* steps() {
+    yield* recent?.steps ?? []
+    yield* restore?.steps ?? []
+  }
   return {
-    steps: restore?.steps ?? [],
+    steps: steps(),
     finish: () => {
       endBatch(machine)
       if (restore === undefined) callMachine('restore', () => machine.restore(chunks))
       else callMachine('finish', () => restore.finish())
+      recent?.finish()
     },
   }
 }

@@ -119,7 +119,7 @@ export const METRICS = {
   ),
   resends: counter(
     'epaxos_halted_groups_total',
-    'Times that a command group halted, so that its rest had to be resent: for work, reply, growth or order.',
+    'Times that a command group halted, so that its rest had to be resent: for work, reply, growth, order or expiry.',
     { by: 'reason' },
   ),
   exceeded: counter(

@@ -179,7 +179,7 @@ export class ReplicaService implements Requests {
     return this.#runner.shared.listeners.turn.add(listener)
   }
 
-  onOutage(listener: () => void): () => void {
+  onOutage(listener: (isCutOff: boolean) => void): () => void {
     return this.#runner.shared.listeners.outage.add(listener)
   }
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { CheckpointStore } from './checkpoints.ts'
 import type { DataDirectory } from './directory.ts'
 import type { DiskJournal } from './file-journal.ts'
-import { exists, makeDirectory } from './files.ts'
+import { makeDirectory } from './files.ts'
 import { DATA_FILE } from './lmdb.ts'
 import { LOCK_DIRECTORY } from './lock.ts'
 import { inaccessible, type OpenFile, openFile } from './space.ts'
@@ -48,16 +48,18 @@ export class RequiredFiles {
     this.#lockInode = inode
   }
 
+  get #initialState(): string {
+    return join(this.#directory.initialStatePath, '1', DATA_FILE)
+  }
+
   /** Lists the files, with the given ones of the closed journal files. */
   #list(segments = this.#journal.closedFiles): RequiredFile[] {
-    const { identityPath, storedOwner, checkpointsPath, initialStatePath } = this.#directory
+    const { identityPath, storedOwner, checkpointsPath } = this.#directory
     const { complete, oldestNeeded } = this.#checkpoints
     const states = complete
       .filter((one) => one >= oldestNeeded)
       .map((one) => join(checkpointsPath, `${one}`, DATA_FILE))
-    const initialState = join(initialStatePath, '1', DATA_FILE)
-    this.#hasInitialState ??= exists(initialState)
-    if (this.#hasInitialState && oldestNeeded === 0) states.push(initialState)
+    if (this.#hasInitialState && oldestNeeded === 0) states.push(this.#initialState)
     return [
       ...this.#journal.openFiles.map((open) => ({ path: open.path, key: open, open })),
       ...(storedOwner === null ? [] : [{ path: identityPath, key: storedOwner }]),
@@ -67,8 +69,14 @@ export class RequiredFiles {
     ]
   }
 
-  /** Returns the files that were deleted or replaced. Rejects with an `EpaxosError` with code `storage`. */
-  async missing(): Promise<RequiredFile[]> {
+  /**
+   * Returns the files that were deleted or replaced. Rejects with an `EpaxosError` with code `storage`.
+   *
+   * @param checksAll whether to look at every closed journal file, instead of the next few
+   */
+  async missing(checksAll = false): Promise<RequiredFile[]> {
+    this.#hasInitialState ??= (await statOf(this.#initialState)) !== null
+    if (checksAll) this.#isIntact = false
     const { closedFiles } = this.#journal
     const from = this.#nextSegment < closedFiles.length ? this.#nextSegment : 0
     this.#nextSegment = from + SEGMENTS_PER_CHECK

@@ -1,5 +1,5 @@
 import { EpaxosError } from '../../core/base/errors.ts'
-import { bytesOfKey, FootprintBuilder, type Key } from '../../core/engine/footprint.ts'
+import { bytesOfKey, FootprintBuilder, KEYLESS, type Key, type KeyHash } from '../../core/engine/footprint.ts'
 import { GroupReader } from '../execution/group-reader.ts'
 import { GROUP_KIND_AT, GroupKind } from '../execution/groups.ts'
 import type { StateMachine } from '../execution/machine.ts'
@@ -38,8 +38,8 @@ class KeyTexts extends FootprintBuilder {
     this.#add(key, start, end)
   }
 
-  override writeNamespace(): void {
-    if (this.texts.size < MAX_KEYS) this.texts.add('(undeclared keys)')
+  override writeNamespace({ hi }: KeyHash): void {
+    if (hi !== KEYLESS && this.texts.size < MAX_KEYS) this.texts.add('(undeclared keys)')
   }
 
   override everything(): void {

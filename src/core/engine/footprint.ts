@@ -24,6 +24,9 @@ export interface KeyHash {
   readonly hi: number
 }
 
+/** The higher lane of a namespace that has no keys, and only orders the commands that write it. */
+export const KEYLESS = 0
+
 /** The two lanes of the last key hashed by {@link hashKey}. The next call overwrites them. */
 export const hashed = { lo: 0, hi: 0 }
 

@@ -2,7 +2,6 @@ import { IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
-import { GIVE_UP_MS } from '../../consensus/node/flow/flow.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
 import { OVERDUE } from '../../consensus/node/flow/scheduler.ts'
 import { type CallError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -100,12 +99,13 @@ export class HttpConnection {
     omitAbortTraces(socket)
     socket.once('close', () => {
       this.closeAfterResponse()
+      this.account.end(performance.now() - this.#readMs)
       this.account.close()
     })
     // The client may have written elsewhere since it gave up, so the requests that have waited must not run.
     socket.on('end', () => {
-      this.account.hasEnded = true
-      if (!this.#hasWaited || performance.now() - this.#readMs < GIVE_UP_MS) return
+      this.account.end(performance.now() - this.#readMs)
+      if (!this.#hasWaited || !this.account.hasEndedLate) return
       if (this.#awaitsQuantum) this.#cutOff()
       else this.closeAfterResponse()
     })

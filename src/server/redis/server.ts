@@ -24,7 +24,7 @@ import { PutBacks } from './blocking/put-backs.ts'
 import { BlockedClients } from './blocking/waiting.ts'
 import { TABLE } from './commands/index.ts'
 import { subscriberCounts } from './commands/pubsub.ts'
-import { endWatch } from './commands/transactions.ts'
+import { endExec, endWatch } from './commands/transactions.ts'
 import { CLOSE_MS, type ClientSocket, closeGracefully, RedisConnection } from './connection/connection.ts'
 import { Requesters } from './connection/requesters.ts'
 import type { Port } from './planning/call.ts'
@@ -277,9 +277,9 @@ export class RedisPort implements Port, RedisServer {
       this.#flush()
       this.statistics.sample(replica)
     })
-    this.#endOutages = hangUpOnOutage(replica, this.#server, this.runtime, () => {
+    this.#endOutages = hangUpOnOutage(replica, this.#server, this.runtime, (isCutOff) => {
       this.#endHandshakes()
-      for (const connection of this.#connections.values()) connection.hangUp()
+      for (const connection of this.#connections.values()) connection.giveUp(isCutOff)
     })
     replica.drain.ports.add(this)
     const onLoss = (peer: number, hasEnded: boolean) => {
@@ -374,6 +374,7 @@ export class RedisPort implements Port, RedisServer {
     socket.once('close', () => {
       session.unsubscribe()
       endWatch(session, this)
+      endExec(session, this)
       this.#leftMs = this.runtime.now()
       this.#connections.delete(session)
       this.#unauthenticated.delete(session)

@@ -42,6 +42,10 @@ export const ResultOutcome = {
    * Nothing was changed, and a transaction or sequence that contains the command is rolled back.
    */
   noTime: 11,
+  /** The replicas no longer know the writes since an `EXEC` was sent. The effects are those of `undeclared`. */
+  staleView: 12,
+  /** A script that counts as a read has found a key or field that is due. Resend it with `expiringScript`. */
+  due: 13,
 } as const
 export type ResultOutcome = (typeof ResultOutcome)[keyof typeof ResultOutcome]
 
@@ -68,7 +72,7 @@ const NO_VALUE = new Uint8Array(0)
  */
 export function readResult(result: Uint8Array): CommandResult {
   const outcome = result[0]
-  if (outcome === undefined || outcome > ResultOutcome.noTime) throw malformed()
+  if (outcome === undefined || outcome > ResultOutcome.due) throw malformed()
   return { outcome: outcome as ResultOutcome, value: result.length === 1 ? NO_VALUE : result.subarray(1) }
 }
 
@@ -162,7 +166,9 @@ export function remainingMs(result: CommandResult): number | null {
 
 /** Whether a script was rolled back and must be resent in another form. */
 export function isHalted(outcome: ResultOutcome): boolean {
-  return outcome === ResultOutcome.undeclared || outcome === ResultOutcome.unknownScript
+  return (
+    outcome === ResultOutcome.undeclared || outcome === ResultOutcome.unknownScript || outcome === ResultOutcome.due
+  )
 }
 
 /** Whether a command failed for a reason other than an unmet condition. */
@@ -187,6 +193,7 @@ const FAILURES: { readonly [outcome in ResultOutcome]?: readonly [code: ErrorCod
   [ResultOutcome.undeclared]: [ErrorCode.badCommand, 'the script accessed an undeclared key'],
   [ResultOutcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],
   [ResultOutcome.unknownScript]: [ErrorCode.badCommand, 'script not found in the script cache'],
+  [ResultOutcome.due]: [ErrorCode.busy, 'the script accessed a key that has just expired'],
   [ResultOutcome.noTime]: [ErrorCode.clock, 'agreed time is unknown on this replica'],
   [ResultOutcome.wrongType]: [ErrorCode.wrongType, 'the key holds a collection, not a string'],
 }

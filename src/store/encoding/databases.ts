@@ -39,6 +39,17 @@ export function databasePrefix(database: number | null): Uint8Array {
   return database === null ? Uint8Array.of(DATABASE_MARK) : Uint8Array.of(DATABASE_MARK, database)
 }
 
+/** The database of the stored key `bytes[start, end)`. HTTP clients can write keys whose number is no database's. */
+export function databaseAt(bytes: Uint8Array, start: number, end: number): number {
+  return bytes[start] === DATABASE_MARK && end - start > 1 ? (bytes[start + 1] as number) : 0
+}
+
+/** Whether a stored key with this prefix can belong to the database. */
+export function mayBeIn(database: number, prefix: Uint8Array): boolean {
+  if (prefix.length === 0 || (prefix.length === 1 && prefix[0] === DATABASE_MARK)) return true
+  return databaseAt(prefix, 0, prefix.length) === database && !isReserved(prefix)
+}
+
 /** Splits a key of the store into its database and its key in that database. */
 export function databaseOf(stored: Uint8Array): [database: number, key: Uint8Array] {
   return stored[0] === DATABASE_MARK ? [stored[1] ?? 0, stored.subarray(2)] : [0, stored]

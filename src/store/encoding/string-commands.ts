@@ -56,7 +56,7 @@ export function expireCommand(
   return item(Code.expire, key, payload)
 }
 
-/** Deletes a key if it still has this expiry time. Replicas propose this command to expire keys. */
+/** Deletes a key that is due at this time; below format 17, only if it expires exactly then. Replicas propose this. */
 export function deleteExpiredCommand(key: Bytes, expiresAt: number): Uint8Array {
   const payload = new Uint8Array(TIME_BYTES)
   writeU64(payload, 0, expiresAt)

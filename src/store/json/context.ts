@@ -1,20 +1,23 @@
 /** What the functions of a JSON command may know besides their values and arguments. */
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
-/** The time of the running function: 0 if the replica did not know the agreed time, null if it may not ask. */
-let timeMs: number | null = null
+/** Returns the time of a call in ms since 1970, or 0 if the replica did not know the agreed time. */
+type Clock = () => number
+
+/** The clock of the running function; null if it may not ask. */
+let clock: Clock | null = null
 /** The version for the running function; null if it may not ask. */
 let version: number | null = null
 
 /** Calls `run`, in which {@link agreedTime} and {@link machineVersion} return these values, or throw for null. */
-export function inContext<Result>(atMs: number | null, atVersion: number | null, run: () => Result): Result {
-  const [outerMs, outerVersion] = [timeMs, version]
-  timeMs = atMs
+export function inContext<Result>(atClock: Clock | null, atVersion: number | null, run: () => Result): Result {
+  const [outerClock, outerVersion] = [clock, version]
+  clock = atClock
   version = atVersion
   try {
     return run()
   } finally {
-    timeMs = outerMs
+    clock = outerClock
     version = outerVersion
   }
 }
@@ -26,12 +29,13 @@ export function isInCommand(): boolean {
 
 /**
  * Returns the time on which the replicas agree, in ms since 1970, for use in the functions of JSON commands. Unlike
- * `Date.now()`, it is the same on every replica. It is not monotonic: a later call may see a time that is a few ms
- * earlier. Throws an `EpaxosError` with code `clock` while the replica does not know the agreed time, and with code
+ * `Date.now()`, it is the same on every replica. It is never earlier than the time that a `run` has seen before on one
+ * of the keys. Throws an `EpaxosError` with code `clock` while the replica does not know the agreed time, and with code
  * `configuration` outside `run` and `read`.
  */
 export function agreedTime(): number {
-  if (timeMs === null) throw outside('agreedTime', 'run or read')
+  if (clock === null) throw outside('agreedTime', 'run or read')
+  const timeMs = clock()
   if (timeMs === 0) throw new EpaxosError(ErrorCode.clock, 'agreed time is unknown on this replica')
   return timeMs
 }

@@ -9,10 +9,12 @@ import { Arguments } from '../commands/handler/arguments.ts'
 import { useHashKey } from '../commands/handler/members.ts'
 import { moves } from '../commands/moves.ts'
 import { applyOperation } from '../commands/operations.ts'
+import { ResultOutcome } from '../encoding/command-results.ts'
 import { Code, ITEM_HEADER_BYTES, isCall, isList, isUserCommand } from '../encoding/commands.ts'
 import type { JsonCalls } from '../json/json-calls.ts'
 import { ENTRY_BYTES } from '../keyspace/records/records.ts'
 import { applyScript, type ScriptRunner } from '../scripting/script.ts'
+import type { StoreBookkeeping } from './bookkeeping.ts'
 import { liveBytesOf, type StoreState } from './state.ts'
 import { type ApplyItem, applyTransaction } from './transaction.ts'
 
@@ -22,8 +24,16 @@ export class Applier {
   readonly #scripts: ScriptRunner | null
   readonly #calls: JsonCalls
   readonly #profiler: Profiler
+  readonly #bookkeeping: StoreBookkeeping
 
-  constructor(state: StoreState, scripts: ScriptRunner | null, calls: JsonCalls, profiler: Profiler) {
+  constructor(
+    state: StoreState,
+    scripts: ScriptRunner | null,
+    calls: JsonCalls,
+    profiler: Profiler,
+    bookkeeping: StoreBookkeeping,
+  ) {
+    this.#bookkeeping = bookkeeping
     this.#state = state
     this.#scripts = scripts
     this.#calls = calls
@@ -45,7 +55,8 @@ export class Applier {
       else if (onlyDeletes || needsNoUndoLog(code, end - start, allowance)) {
         applyOperation(keyspace, bytes, start, end, result)
         meter.check('reply', result.written)
-      } else this.#applyAtomically(bytes, start, end, result)
+      } else if (this.#bookkeeping.apply(bytes, start, end)) result.u8(ResultOutcome.done)
+      else this.#applyAtomically(bytes, start, end, result)
     } catch (error) {
       texts.rollBack()
       if (!(error instanceof AllowanceExceeded)) throw error

@@ -29,8 +29,8 @@ export function liveBytesOf(records: Records, record: number): number {
 export interface ChangedKeyspace {
   /** Gives the key its previous record back, and frees the new one. */
   rollBack(change: RecordChange): void
-  /** Notifies the listeners; see {@link RecordChange} for the parameters. */
-  report(records: Records, before: number, after: number, isNotified: boolean): void
+  /** Notifies the listeners. */
+  report(change: RecordChange): void
 }
 
 /** The undo log entry for a key that got another record. The previous record is retained until the commit. */
@@ -46,6 +46,8 @@ export class RecordChange implements Change, RecordSpace {
   expiresAt = 0
   /** False for a silent removal, and for a change of a collection that does not abort a `WATCH`. */
   isNotified = true
+  /** The key was removed because its TTL has run out. */
+  hasExpired = false
   /** For a collection: the change that created `before`, if it is still in the log. */
   previous: RecordChange | null = null
   /** The position in the log. */
@@ -66,7 +68,7 @@ export class RecordChange implements Change, RecordSpace {
 
   commit(): void {
     this.#owner.forget()
-    if (this.before !== this.after) this.#owner.keyspace.report(this.records, this.before, this.after, this.isNotified)
+    if (this.before !== this.after) this.#owner.keyspace.report(this)
     if (this.before !== NONE) freeRecord(this, this.before)
   }
 }

@@ -1,5 +1,7 @@
 import type { OwnedArray } from '../base/free-arrays.ts'
 import { CollectionStorage } from './collection-storage.ts'
+import { DatabaseTotals } from './database-totals.ts'
+import type { FlushedRecords } from './flushed-records.ts'
 import type { IncrementalKeyspaceSnapshot, KeyspaceTotals } from './incremental-snapshot.ts'
 import { KeyOrder } from './key-order.ts'
 import type { HashKey } from './records/hash-index.ts'
@@ -17,6 +19,8 @@ export interface Contents {
   readonly index: GrowingHashIndex
   readonly marked: Uint32Array
   readonly unnamed: number
+  readonly databases: DatabaseTotals
+  readonly flushed: FlushedRecords | null
   readonly order: KeyOrder | null
   readonly totals: KeyspaceTotals
   readonly liveBytes: number
@@ -43,6 +47,8 @@ export function emptied({ hashKey, order: previousOrder }: Contents): Contents {
     index: new GrowingHashIndex(FIRST_HOMES),
     marked: new Uint32Array(256),
     unnamed: 0,
+    databases: new DatabaseTotals(),
+    flushed: null,
     order,
     totals: { count: 0, lo: 0, hi: 0 },
     liveBytes: 0,

@@ -5,6 +5,7 @@ import type { Retained } from '../tree/frozen-leaves.ts'
 import { liveBytesOf, type RecordSpace } from './changes.ts'
 import { extraEnd, isLarge, type Trees } from './collection-root.ts'
 import { FrozenTrees } from './collection-snapshot.ts'
+import type { FlushedRecords } from './flushed-records.ts'
 import { type HashKey, NO_HASH_KEY } from './records/hash-index.ts'
 import type { Records } from './records/records.ts'
 
@@ -39,7 +40,7 @@ interface KeyspaceHeader {
 }
 
 /** The keyspace of a snapshot. Its records and collections are replaced if it is cleared. */
-type Source = RecordSpace & KeyspaceHeader & { readonly liveBytes: number }
+type Source = RecordSpace & KeyspaceHeader & { readonly liveBytes: number; readonly flushed: FlushedRecords | null }
 
 /** A large collection that waits for its turn. */
 interface Saved {
@@ -69,6 +70,8 @@ export class IncrementalKeyspaceSnapshot implements IncrementalSnapshot {
   readonly #keyspace: Source
   readonly #space: RecordSpace
   readonly #generation: number
+  /** The records that were flushed before the start, which the snapshot omits. */
+  readonly #flushed: Pick<FlushedRecords, 'has'> | undefined
   readonly #released: () => void
   readonly #out = new ChunkWriter()
   #blocks: Iterator<number>
@@ -100,6 +103,7 @@ export class IncrementalKeyspaceSnapshot implements IncrementalSnapshot {
     this.#keyspace = keyspace
     this.#space = { records, collections }
     this.#generation = generation
+    this.#flushed = keyspace.flushed?.view()
     this.#released = released
     this.#peakBytes = keyspace.liveBytes
     this.#left = count
@@ -120,16 +124,18 @@ export class IncrementalKeyspaceSnapshot implements IncrementalSnapshot {
     return this.#fullBytes + this.#out.length + Math.max(0, liveBytes + keptBytes - this.#peakBytes)
   }
 
-  /** Must be called before a record changes in place. */
-  save(record: number): void {
+  /** Must be called before a record changes in place, and when it has been copied from the block `origin`. */
+  save(record: number, origin = record): void {
     const { records } = this.#space
-    if (records.generation(record) !== this.#generation) this.#write(record, records.expiresAt(record))
+    if (records.generation(record) === this.#generation) return
+    if (this.#flushed?.has(origin)) records.setGeneration(record, this.#generation)
+    else this.#write(record, records.expiresAt(record))
   }
 
   /** Must be called before a record is freed. If this pins the record, it must not change in place. */
   keep(record: number): void {
     const { records } = this.#space
-    if (records.generation(record) === this.#generation) return
+    if (records.generation(record) === this.#generation || this.#flushed?.has(record)) return
     if (records.sizeOf(record) < MIN_PINNED_BYTES || hasId(records, record)) this.save(record)
     else records.pin(record)
   }

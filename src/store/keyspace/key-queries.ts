@@ -19,6 +19,7 @@ import {
 import { PAGED_STRING } from './collection-root.ts'
 import { KeyOrder } from './key-order.ts'
 import type { Keyspace } from './keyspace.ts'
+import { SWEEP_WORK } from './maintenance.ts'
 import { isString, stringLength, stringOf } from './paged-string.ts'
 import { POSITIONS, reversed } from './records/hash-index.ts'
 
@@ -27,6 +28,9 @@ const PAGE_BYTES = 1 << 20
 
 /** Buckets that one scan step visits. This takes about 1 ms if few keys have the prefix. */
 const HOMES_PER_SCAN = 1 << 13
+
+/** A listing skips at most this many flushed records, in a few ms. If there are more, it waits for their sweep. */
+const MAX_SKIPPED = 20_000
 
 /**
  * Executes the queries of queries.ts on a keyspace, and shows its keys to watches. Only a page or a watch with a
@@ -56,7 +60,9 @@ export class KeyQueries implements Queries, Watchable {
 
   prepare(bytes: Uint8Array, start: number, end: number): Iterable<unknown> | null {
     check(bytes, start, end)
-    return bytes[start] === Query.page ? this.order() : null
+    if (bytes[start] !== Query.page) return null
+    const prefixStart = start + PAGE_HEADER_BYTES
+    return this.order(bytes.subarray(prefixStart, prefixStart + readU16(bytes, start + 2)))
   }
 
   evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
@@ -73,10 +79,16 @@ export class KeyQueries implements Queries, Watchable {
     }
   }
 
-  order(): Iterable<unknown> | null {
+  order(prefix: Uint8Array = EMPTY): Iterable<unknown> | null {
     const keyspace = this.#keyspace
+    if (skipsTooMany(keyspace, prefix)) return this.#sweepAndOrder(prefix)
     const orders = [keyspace, keyspace.reserved ?? keyspace].map((one) => (one.order ??= new KeyOrder(one.records)))
     return orders.every(({ isComplete }) => isComplete) ? null : build(orders)
+  }
+
+  *#sweepAndOrder(prefix: Uint8Array): Iterable<unknown> {
+    while (skipsTooMany(this.#keyspace, prefix)) yield this.#keyspace.sweep(SWEEP_WORK)
+    yield* this.order(prefix) ?? []
   }
 
   hides(prefix: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
@@ -94,7 +106,7 @@ export class KeyQueries implements Queries, Watchable {
   }
 
   #each(prefix: Uint8Array, after: Uint8Array, visit: (record: number) => boolean): boolean {
-    const { records, order } = this.#keyspace.keyspaceFor(prefix)
+    const { records, order, flushed } = this.#keyspace.keyspaceFor(prefix)
     // Start at `after` or at the prefix, whichever is greater.
     const isAfter = compareBytes(after, 0, after.length, prefix, 0, prefix.length) >= 0
     for (const record of (order as KeyOrder).from(isAfter ? after : prefix)) {
@@ -102,7 +114,7 @@ export class KeyQueries implements Queries, Watchable {
       const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
       if (isAfter && equalBytes(bytes, keyStart, keyEnd, after, 0, after.length)) continue
       if (!hasPrefix(bytes, keyStart, keyEnd, prefix)) return true
-      if (!visit(record)) return false
+      if (!flushed?.has(record) && !visit(record)) return false
     }
     return true
   }
@@ -133,6 +145,10 @@ export class KeyQueries implements Queries, Watchable {
   }
 }
 
+function skipsTooMany({ flushed }: Keyspace, prefix: Uint8Array): boolean {
+  return flushed !== null && flushed.countWith(prefix) > MAX_SKIPPED
+}
+
 function* build(orders: readonly KeyOrder[]): Iterable<void> {
   for (const order of orders) yield* order.build()
 }
@@ -156,8 +172,10 @@ export function visitKeys(keyspace: Keyspace, cursor: number, count: number, vis
   meter.spend(STEP_WORK)
   let visited = 0
   for (let from = cursor; from < POSITIONS; ) {
-    const found: number[] = []
+    let found: number[] = []
     from = keyspace.index.collect(from, found)
+    // Flushed records differ between replicas, and cannot be charged. They are freed, so a loop passes them only once.
+    if (keyspace.flushed !== null) found = found.filter((record) => !keyspace.freeFlushed(record))
     // Home buckets are visited in cursor order, but how many hashes share one differs between replicas.
     const isLast = visited + found.length >= count
     if (found.length > 1)
@@ -191,6 +209,7 @@ function scan(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number,
   for (let homes = 0; position < POSITIONS && left > 0 && homes < HOMES_PER_SCAN; homes++) {
     position = keyspace.index.collect(position, found)
     for (const record of found.splice(0)) {
+      if (keyspace.flushed?.has(record)) continue
       if (writeFound(records, record, bytes[start + 1] as number, prefix, result))
         left -= keyWeight(records.keyLength(record))
     }

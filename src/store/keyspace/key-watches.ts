@@ -28,6 +28,8 @@ type ByKey = Map<string, Set<KeyWatch>>
  * clients: a watch without a callback is visited once per key, and all blocked clients of a key share one callback.
  */
 export class KeyWatches {
+  /** The watches of each Redis client that has sent `WATCH`, by a random id that its commands carry. */
+  readonly byClient = new Map<number, KeyWatch[]>()
   /** The watches without a callback. A key leaves this map with its first change, because they stay marked. */
   readonly #unmarked: ByKey = new Map()
   readonly #withCallback: ByKey = new Map()
@@ -45,6 +47,15 @@ export class KeyWatches {
       if (watches === undefined) byKey.set(key, new Set([watch]))
       else watches.add(watch)
     }
+  }
+
+  /** Watches one more key for a client, if this replica has one with that id. */
+  extend(id: number, key: Uint8Array): void {
+    const watches = this.byClient.get(id)
+    if (watches === undefined) return
+    const watch = new KeyWatch([key])
+    watches.push(watch)
+    this.add(watch)
   }
 
   remove(watch: KeyWatch): void {

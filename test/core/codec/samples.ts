@@ -164,7 +164,14 @@ export function message(random: Random, type: MessageType, replicas: number): An
     case MessageType.logAsk:
       return { type, ...logPosition(random, id), gap: random.chance(0.5) }
     case MessageType.logEntry:
-      return { type, ...logPosition(random, id), row: random.below(16), commands: bytes(random, random.below(300)) }
+      return {
+        type,
+        ...logPosition(random, id),
+        row: random.below(16),
+        commands: bytes(random, random.below(300)),
+        slotLo: 0,
+        slotHi: 0,
+      }
     case MessageType.logEnd: {
       const [start, members] = [bytes(random, random.below(300)), bytes(random, random.below(300))]
       return { type, ...logPosition(random, id), start, members }

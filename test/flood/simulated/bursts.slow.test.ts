@@ -79,30 +79,36 @@ test('writes that wait for their share for longer than a request timeout all suc
     SCALED,
   ))
 
-test('a write that has waited for its share for over a request timeout never runs after its client has closed', () =>
-  withBusySites(
-    200,
-    async ({ sites: [site, other], sleep }) => {
-      const twice = (key: string) => [script(key), script(key)]
-      const crowd = Promise.all(range(40).map((id) => site.redis().pipeline(twice(`${id}`))))
-      const leaves = site.redis()
-      leaves.pipeline(twice('k')).catch(() => {})
-      await sleep(4000)
-      leaves.end()
-      await sleep(1)
-      assert.equal(
-        await other.redis().pipeline([
-          ['get', 'k'],
-          ['set', 'k', '10'],
-        ]),
-        [null, 'OK'],
-      )
-      await crowd
-      await sleep(2000)
-      assert.is(await other.redis().call('get', 'k'), '10')
-    },
-    SCALED,
-  ))
+for (const [when, connections, closeMs] of [
+  ['after a request timeout', 40, 4000],
+  ['within a request timeout', 10, 700],
+  ['at once, and a request timeout has passed', 40, 0],
+] as const) {
+  test(`a write that waits for its share never runs once its client has closed ${when}`, () =>
+    withBusySites(
+      200,
+      async ({ sites: [site, other], sleep }) => {
+        const twice = (key: string) => [script(key), script(key)]
+        const crowd = Promise.all(range(connections).map((id) => site.redis().pipeline(twice(`${id}`))))
+        const leaves = site.redis()
+        leaves.pipeline(twice('k')).catch(() => {})
+        await sleep(closeMs)
+        leaves.end()
+        await sleep(1)
+        assert.equal(
+          await other.redis().pipeline([
+            ['get', 'k'],
+            ['set', 'k', '10'],
+          ]),
+          [null, 'OK'],
+        )
+        await crowd
+        await sleep(2000)
+        assert.is(await other.redis().call('get', 'k'), '10')
+      },
+      SCALED,
+    ))
+}
 
 test('across regions, steady pipelines with one costly write among cheap ones halt only in their first round', () =>
   withBusySites(

@@ -9,7 +9,7 @@ import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { strandedWrite } from '../../simulator/faults/stranded.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
-import { ATOMIC_READS, running } from '../../simulator/scenarios/applications.ts'
+import { ATOMIC_READS, running, WATCH_AND_LEARNER } from '../../simulator/scenarios/applications.ts'
 import { FAST_CLOCK, LONG_STRINGS } from '../../simulator/scenarios/clients.ts'
 import { LOADS } from '../../simulator/scenarios/loads.ts'
 import { MIXED_BINARIES } from '../../simulator/scenarios/membership.ts'
@@ -147,6 +147,7 @@ const SCENARIOS = {
   fastClock: FAST_CLOCK,
   longStrings: LONG_STRINGS,
   mixedBinaries: MIXED_BINARIES,
+  watchAndLearner: WATCH_AND_LEARNER,
 }
 
 function optionsOf(seed: number): Options | null {

@@ -14,7 +14,7 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: EXEC relies on what its own replica has seen of the watched keys', 'transactions', {
     file: 'server/redis/commands/transactions.ts',
-    from: '    ...(conditions.length > 0 && { conditions }),\n',
+    from: '    ...(conditions.length > 0 && { conditions, watchId, failed: finish }),\n',
     to: '',
   }),
   mutant('application: a pop that is applied after its UNKNOWN reply is not put back', 'queues', {

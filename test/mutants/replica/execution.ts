@@ -189,8 +189,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/writes/proposals.ts',
-        from: 'this.#alone(EVERYTHING, commands',
-        to: 'this.#alone(0, commands',
+        from: 'Uint32Array.of(EVERYTHING)',
+        to: 'Uint32Array.of(0)',
       },
     ],
     detector: { by: 'simulator' },
@@ -267,8 +267,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/writes/proposals.ts',
-        from: 'this.#alone(EVERYTHING, commands,',
-        to: 'this.#alone(commands[4] === GroupKind.hashKey ? 0 : EVERYTHING, commands,',
+        from: 'Uint32Array.of(EVERYTHING)',
+        to: 'Uint32Array.of(commands[4] === GroupKind.hashKey ? 0 : EVERYTHING)',
       },
     ],
     detector: { by: 'simulator', variant: 'strings' },

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { CommandError } from '../../../src/core/base/errors.ts'
+import { formatOf } from '../../../src/store/base/format.ts'
 import { Violation } from '../checks/violation.ts'
 import { Counter } from './counter.ts'
 import type { LibraryClient } from './library-client.ts'
@@ -23,19 +24,42 @@ const ADD_EVENT: readonly RedisCommand[] = [
 ]
 
 /**
+ * Each guards a counter that is not watched itself, by writes that leave the guard as it was. As in Redis, any write of
+ * a watched key must abort the other transactions.
+ */
+const GUARDS: readonly ((key: string) => readonly RedisCommand[])[] = [
+  (key) => [['SET', key, 1]],
+  (key) => [
+    ['DEL', key],
+    ['RPUSH', key, 1],
+  ],
+  (key) => [
+    ['SET', key, 1],
+    ['DEL', key],
+  ],
+]
+
+/** Fills the recent writes, so that replicas trim them: each round adds 8 KB. */
+const REWRITE = "for i = 1, ARGV[1] do redis.call('set', KEYS[1], '') end return redis.call('del', KEYS[1])"
+const LONG_KEY = `${APP}rewritten`.padEnd(8000, '.')
+
+/**
  * Transactions are applied as a whole or not at all: the sum of the accounts stays 0, a stream is as long as the
  * counter that is incremented with it, and no update under `WATCH` is lost.
  */
 export class Transactions implements Scenario {
   readonly #events = new Counter(`${APP}event-count`)
   readonly #watched = new Counter(`${APP}watched`)
+  readonly #guarded = GUARDS.map((_, at) => new Counter(`${APP}guarded${at}`))
 
   async redis(client: RedisClient): Promise<void> {
     const { random } = client.host
     const choice = random.next()
     if (choice < 0.35) await this.#addEvent(client)
-    else if (choice < 0.6) await this.#incrementWatched(client)
-    else if (choice < 0.85) await transfer(client)
+    else if (choice < 0.45) await incrementWatched(client, this.#watched, [this.#watched.key, `${APP}other`], [])
+    else if (choice < 0.64) await this.#incrementGuarded(client)
+    else if (choice < 0.65 && isExact(client)) await client.call('EVAL', REWRITE, 1, LONG_KEY, random.pick([150, 1000]))
+    else if (choice < 0.87) await transfer(client)
     else {
       const reply = await client.transaction(this.#reads)
       if (!(reply instanceof Failure)) checkState(reply as readonly Reply[])
@@ -70,6 +94,8 @@ export class Transactions implements Scenario {
     checkState(state)
     this.#events.check(Number(state[0]))
     this.#watched.check(Number(watched))
+    const counts = await inspector.retryUntilDone(...this.#guarded.map(({ key }) => ['GET', key]))
+    for (const [at, counter] of this.#guarded.entries()) counter.check(Number(counts[at]))
   }
 
   async checkJson(inspector: Inspector): Promise<void> {
@@ -95,19 +121,36 @@ export class Transactions implements Scenario {
     counter.incremented(count as number, seen)
   }
 
-  async #incrementWatched(client: RedisClient): Promise<void> {
-    const counter = this.#watched
-    const { key, seen } = counter
-    const [watching, value] = await client.pipeline([
-      ['WATCH', key, `${key}:other`],
-      ['GET', key],
-    ])
-    if (watching instanceof Failure || value instanceof Failure) return void (await client.call('UNWATCH'))
-    const reply = await client.transaction([['SET', key, Number(value) + 1]])
-    if (reply instanceof Failure) return counter.failed(reply.isUnknown)
-    if (reply !== null) counter.incremented(Number(value) + 1, seen)
-    client.host.world.counters.add(reply === null ? 'EXEC aborted by WATCH' : 'EXEC done under WATCH')
+  async #incrementGuarded(client: RedisClient): Promise<void> {
+    const at = client.host.random.below(GUARDS.length)
+    const [counter, guard] = [this.#guarded[at] as Counter, `${APP}guard${at}`]
+    await incrementWatched(client, counter, isExact(client) ? [guard] : [guard, counter.key], GUARDS[at]?.(guard) ?? [])
   }
+}
+
+/** In an earlier format, `EXEC` may miss a write that keeps the value. */
+function isExact({ host }: RedisClient): boolean {
+  return formatOf(host.world.initialMembers.clusterVersion.format).remembersWrites
+}
+
+/** @param writes further commands of the transaction */
+async function incrementWatched(
+  client: RedisClient,
+  counter: Counter,
+  watched: readonly string[],
+  writes: readonly RedisCommand[],
+): Promise<void> {
+  const { key, seen } = counter
+  const [watching, value] = await client.pipeline([
+    ['WATCH', ...watched],
+    ['GET', key],
+  ])
+  if (watching instanceof Failure || value instanceof Failure) return void (await client.call('UNWATCH'))
+  // Rivals set equal values. The INCR makes a replica diverge if it alone commits one more of them.
+  const reply = await client.transaction([['SET', key, Number(value) + 1], ['INCR', `${key}:commits`], ...writes])
+  if (reply instanceof Failure) return counter.failed(reply.isUnknown)
+  if (reply !== null) counter.incremented(Number(value) + 1, seen)
+  client.host.world.counters.add(reply === null ? 'EXEC aborted by WATCH' : 'EXEC done under WATCH')
 }
 
 /** Moves an amount by a transaction, or by a script that is called by its SHA-1, as Redis clients do. */

@@ -15,7 +15,7 @@ const PREFIXES: Readonly<Record<LongRequest['kind'], string>> = {
   'a write with an undeclared key': 'TRYAGAIN OK',
   'a transaction with an undeclared key': 'TRYAGAIN OK',
   'a read with an undeclared key': 'TRYAGAIN OK',
-  'a pop': 'TRYAGAIN TRYAGAIN',
+  'a pop': 'OK OK',
 }
 
 async function prefixesOf(request: LongRequest): Promise<string> {

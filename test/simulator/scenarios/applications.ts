@@ -28,6 +28,20 @@ export const ATOMIC_READS: Scenario = {
   reaches: ['reads of several keys', 'quorum reads to be repeated'],
 }
 
+export const WATCH_AND_LEARNER: Scenario = {
+  name: 'transactions contend while a learner joins',
+  options: running(
+    { scenarios: ['transactions'], redis: 6, library: 0, thinkMs: 20 },
+    {
+      durationMs: 2000,
+      changes: {},
+      network: { jitterMs: 10 },
+      faults: [{ atMs: 700, kind: 'change', what: 'add', replica: 0, member: 0, force: false }],
+    },
+  ),
+  reaches: ['EXEC done under WATCH', 'EXEC aborted by WATCH', 'learners that join with the replicated state'],
+}
+
 /** Applications on the Redis port and the client library. */
 export const APPLICATIONS: readonly Scenario[] = [
   ATOMIC_READS,
@@ -92,6 +106,7 @@ export const APPLICATIONS: readonly Scenario[] = [
     ),
     reaches: ['EXEC done under WATCH', 'EXEC aborted by WATCH', 'named scripts on a hash tag', 'Redis error NOSCRIPT'],
   },
+  WATCH_AND_LEARNER,
   {
     name: 'applications lack the agreed time, because one replica is cut off and another has a wrong clock',
     options: running(

@@ -4,6 +4,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../src/consensus/execution/result-buffer.ts'
 import type { Lanes } from '../../../src/core/base/chunks.ts'
+import { LATEST_FORMAT } from '../../../src/store/base/format.ts'
+import { isCommand } from '../../../src/store/commands/operations.ts'
 import { mayDo } from '../../../src/store/commands/permission.ts'
 import * as commands from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
@@ -100,9 +102,14 @@ test('operations on all keys need an unrestricted role', () => {
 test('every command is covered, and unlisted ones are for administrators', () => {
   const listed = new Set([...READS, ...WRITES].map((command) => command('w/1')[0]))
   const others = [commands.Code.transaction, commands.Code.sequence, commands.Code.script, ...[23, 24]]
-  const conditions = [7, 8, 9, 10]
+  const conditions = [7, 8, 9, 10, 13]
+  const ofReplicas = [commands.Code.forgetWrites, commands.Code.foldTimes]
   for (const code of Object.values(commands.Code)) {
-    assert.ok(listed.has(code) || [...others, ...conditions].includes(code), `command ${code}`)
+    assert.ok(listed.has(code) || [...others, ...conditions, ...ofReplicas].includes(code), `command ${code}`)
+  }
+  for (const code of ofReplicas) {
+    const command = commands.item(code, 'key', new Uint8Array(8))
+    assert.not.ok(isCommand(command, 0, command.length, LATEST_FORMAT), `a client can send command ${code}`)
   }
   for (const command of [...READS, ...WRITES]) {
     assert.ok(may(ALL_ROLES, command('x')))

@@ -154,7 +154,7 @@ export function randomAction(random: Random, nowMs: number): Action {
       act: (entries) => {
         const entry = entries.get(key)
         if (entry === undefined) return [absent, '']
-        if (entry.expiresAt !== atMs) return [unmet, '']
+        if (entry.expiresAt === 0 || entry.expiresAt > atMs) return [unmet, '']
         entries.delete(key)
         return [done, '']
       },

@@ -332,8 +332,9 @@ test('a clear after other changes in a sequence is rolled back together with the
   assert.is(store.stateHash(), same.stateHash())
 })
 
-test('the flush that the Redis port tries first declines if it would have to visit very many keys', () => {
+test('below format 17, the flush that the Redis port tries first declines if it would have to visit many keys', () => {
   const store = new KeyValueMachine()
+  store.versioning.useVersion({ format: 16, machine: 0 })
   for (let i = 0; i < 20_000; i++) apply(store, putCommand(`k${i}`, ''))
   apply(store, putCommand(Uint8Array.of(0xff, 1, 2), ''))
   const before = store.stateHash()
@@ -346,6 +347,7 @@ test('the flush that the Redis port tries first declines if it would have to vis
 
 test('the flush that declines because the keys are long is charged for weighing them', () => {
   const store = new KeyValueMachine()
+  store.versioning.useVersion({ format: 16, machine: 0 })
   const count = 2600
   for (let i = 0; i < count; i++) apply(store, putCommand(`${i}`.padEnd(8192, 'k'), ''))
   apply(store, putCommand(Uint8Array.of(0xff, 1, 2), ''))

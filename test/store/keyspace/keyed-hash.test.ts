@@ -55,7 +55,7 @@ test('the first hash key that executes wins', () => {
   const machine = new KeyValueMachine()
   const executor = new LearnerExecutor({ machine, replicas: 3 })
   for (const lo of [1, 2]) {
-    executor.begin(0, encodeHashKey(lo, 7))
+    executor.begin(0, encodeHashKey(lo, 7), 0, 1)
     executor.resume(UNLIMITED)
   }
   apply(machine, dataCommand('sadd', ['set'], NAMES))

@@ -7,6 +7,7 @@ import {
   type Footprint,
   FootprintBuilder,
   isSameHash,
+  KEYLESS,
   withoutRepeatedReads,
 } from '../../../src/core/engine/footprint.ts'
 import { RedisScripts } from '../../../src/server/redis/script-runner.ts'
@@ -115,6 +116,8 @@ test('each group reads its namespaces itself, and a batch keeps one copy', () =>
 test('the text of a batch shows no namespace as a key', () => {
   const group = encodeGroup([putCommand('a:1', ''), withScope(script('', ['b:1'], []), [of('b:'), of('c:')])])
   assert.equal(batchText(new KeyValueMachine(), group).keys, ['a:1', 'b:1', '(undeclared keys)'])
+  const ofConnection = encodeGroup([withScope(script('', ['b:1'], []), [{ lo: 7, hi: KEYLESS }])])
+  assert.equal(batchText(new KeyValueMachine(), ofConnection).keys, ['b:1'])
 })
 
 test.run()

@@ -4,7 +4,7 @@ import type { BroadcastListener, LossListener } from './requests.ts'
 /** The subscriptions of the front ends to the events of a replica, across epochs. `Requests` describes each event. */
 export class Listeners {
   readonly turn = new Topic()
-  readonly outage = new Topic()
+  readonly outage = new Topic<[isCutOff: boolean]>()
   readonly notice = new Topic<Parameters<BroadcastListener>>()
   readonly noticeLoss = new Topic<Parameters<LossListener>>()
   readonly removal = new Topic()

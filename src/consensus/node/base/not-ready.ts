@@ -12,6 +12,7 @@ export interface NotReady {
     | 'outvoted'
     | 'disk full'
     | 'disk hung'
+    | 'repairing' // A file that the next start needs is missing.
     | 'undersized' // The data exceed the limit of the disk, and a majority serves the clients.
     | 'no quorum'
     | 'paused' // A long pause or a long command has ended, and its outage has not begun yet.
@@ -23,6 +24,8 @@ export interface NotReady {
 }
 
 export const DISK_FULL: NotReady = { kind: 'disk full', text: 'the disk is full' }
+
+export const REPAIRING: NotReady = { kind: 'repairing', text: 'repairing the data directory' }
 
 export const UNDERSIZED: NotReady = {
   kind: 'undersized',
@@ -36,5 +39,5 @@ export const LAGGING: NotReady = {
 
 /** Whether a replica that is not ready for this reason can still propose and execute, if only slowly. */
 export function canPropose({ kind }: NotReady): boolean {
-  return kind === 'lagging' || kind === 'catching up' || kind === 'undersized'
+  return kind === 'lagging' || kind === 'catching up' || kind === 'undersized' || kind === 'repairing'
 }

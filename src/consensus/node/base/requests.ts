@@ -304,9 +304,9 @@ export interface Requests {
    */
   readonly notReady: NotReady | null
   /**
-   * Whether the replica is not ready because the cluster is changing its epoch, so that failing over would not help.
-   * A change counts for at most `OUTAGE_SILENCE_MS`, after which clients may have failed over. An outage or a shutdown
-   * ends it.
+   * Whether the replica is not ready because the cluster is changing its epoch, so that failing over would not help,
+   * or because it has just begun to repair its files. A change counts for at most `OUTAGE_SILENCE_MS`, after which
+   * clients may have failed over. An outage or a shutdown ends it.
    */
   readonly isChanging: boolean
 
@@ -415,10 +415,10 @@ export interface Requests {
 
   /**
    * Calls `listener` when clients may have failed over (outages.md): the process was paused or busy, or
-   * the replica lags, or is cut off from every quorum or from its disk. Directly afterwards, the open writes
+   * the replica lags, or it `isCutOff` from every quorum or from its disk. Directly afterwards, the open writes
    * of remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
    */
-  onOutage(listener: () => void): () => void
+  onOutage(listener: (isCutOff: boolean) => void): () => void
 }
 
 /** The key under which a `Replica` has its {@link Requests}. It is a symbol, because they are not a public API. */

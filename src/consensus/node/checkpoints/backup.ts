@@ -1,13 +1,13 @@
 import { BackupEncoder, type BackupInfo, backupSize } from '../../storage/backup-file.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { Backup } from '../base/requests.ts'
-import { STATE_SECTIONS } from './write-checkpoint.ts'
+import { BACKUP_SECTIONS } from './write-checkpoint.ts'
 
 /** Returns the backup file of a checkpoint from `Checkpointer.takeForBackup`, a point in time of the whole cluster. */
 export function backupOf(reader: CheckpointReader, about: BackupInfo): Backup {
   const { header } = reader
   // The other sections are specific to one replica of the old cluster.
-  const sections = reader.sections.filter(({ name }) => STATE_SECTIONS.includes(name))
+  const sections = reader.sections.filter(({ name }) => BACKUP_SECTIONS.includes(name))
   function* pieces(): Iterable<Uint8Array> {
     const encoder = new BackupEncoder()
     yield encoder.begin(about)

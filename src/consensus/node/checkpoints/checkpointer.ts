@@ -141,7 +141,7 @@ export class Checkpointer implements TurnPart {
   /** A checkpoint may be due or is in progress, so turns must call this part. */
   hasWork = true
   /** See {@link repair}. */
-  isRepairing = false
+  #isRepairing = false
   /** All records have been appended to the journal in this turn. */
   #flushed = false
   #taken = 0
@@ -222,12 +222,12 @@ export class Checkpointer implements TurnPart {
 
   /** Like {@link take}, but at full speed, because a start would fail without this checkpoint. */
   async repair(): Promise<void> {
-    this.isRepairing = true
+    this.#isRepairing = true
     try {
       const reader = await this.take()
       reader.close()
     } finally {
-      this.isRepairing = false
+      this.#isRepairing = false
     }
   }
 
@@ -289,6 +289,11 @@ export class Checkpointer implements TurnPart {
   /** Whether this epoch's first checkpoint with state is being written. */
   get isWritingState(): boolean {
     return this.#lacksState && this.#writing !== null
+  }
+
+  /** Whether a checkpoint is being written that {@link repair} waits for. */
+  get isWritingRepair(): boolean {
+    return this.#isRepairing && this.#writing !== null
   }
 
   /** Whether a checkpoint is requested or in progress. */
@@ -401,7 +406,7 @@ export class Checkpointer implements TurnPart {
   #bytesPerMs({ isAwaited }: CheckpointInProgress): number {
     const { bytesPerMs } = this.#options.limits
     if (!isAwaited) return bytesPerMs
-    return this.#lacksState || this.isRepairing ? FULL_SPEED : AWAITED_SPEEDUP * bytesPerMs
+    return this.#lacksState || this.#isRepairing ? FULL_SPEED : AWAITED_SPEEDUP * bytesPerMs
   }
 
   /** Aborts the checkpoint in progress, because the disk needs the space, or the replica is outvoted or stopping. */

@@ -24,6 +24,7 @@ import { newestEpochStart } from './epoch-start.ts'
 import { PoisonDetector } from './poison.ts'
 import { batchReader, OfflineReplica, replayJournal, restoreCheckpoint } from './restore.ts'
 import { assertSkippable, parseSkip } from './skip.ts'
+import { BACKUP_SECTIONS } from './write-checkpoint.ts'
 
 /** The instances that a data directory knows of but that are not in its state, as `row.slot`. */
 export interface MayBeLost {
@@ -229,6 +230,7 @@ function survivorOf(
     try {
       yield encoder.begin(about)
       for (const { name, chunks } of execution.sections) {
+        if (!BACKUP_SECTIONS.includes(name)) continue
         for (const chunk of splitChunks(coalesced(chunks))) yield encoder.chunk(name, chunk)
       }
     } finally {

@@ -14,8 +14,11 @@ import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { CheckpointHeader, CheckpointStore } from '../../storage/checkpoints.ts'
 import { EPOCH_SECTION, type EpochStart, encodeEpochStart } from './epoch-start.ts'
 
-/** The sections that hold the applied state, which is all that a backup needs. */
+/** The sections that hold the applied state. */
 export const STATE_SECTIONS: readonly string[] = [...MACHINE_SECTIONS, 'sessions']
+
+/** Those that a backup needs. The tables about recent commands mean nothing in another cluster. */
+export const BACKUP_SECTIONS: readonly string[] = STATE_SECTIONS.filter((name) => name !== 'recent')
 
 /** The time spent per turn, in ms. */
 const SLICE_MS = 5

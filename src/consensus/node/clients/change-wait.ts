@@ -47,7 +47,10 @@ export class ChangeWait {
     options.listeners.outage.add(() => this.end())
   }
 
-  /** Call it when an epoch ends in which the replica has served. A request to a removed one would wait in vain. */
+  /**
+   * Call it when an epoch ends in which the replica has served, or when a ready one begins to repair its files. A
+   * request to a removed one would wait in vain.
+   */
   begin(isRemoved: boolean): void {
     if (isRemoved) this.#limitMs = 0
     this.sinceMs = this.#options.clock.now()

@@ -270,7 +270,7 @@ export class ClientRequests {
       throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: each command must read exactly one key')
     }
     const isLocal = mode === 'local' && this.#isFresh
-    if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester)
+    if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester, false)
     // A read of an expired key goes through the log, where the key is deleted first.
     const mayBypassLog = mode !== 'log' && to.expiries.before(group) === null
     const { sinceMs = nowMs } = requester

@@ -111,7 +111,10 @@ export class EpochRunner {
     this.upgrade = new Upgrade({ ...options, node, cluster, reconfiguration, known, needs, afterMs })
     this.#links = new EpochLinks({ ...options, ...this.shared, node, cluster, reconfiguration, upgrade: this.upgrade })
     const { files } = options
-    this.fileWatch = files === undefined ? null : new FileWatch({ files, node, clock, logger, failed: this.#abort })
+    // Clients wait for a short repair as they do for a change of epoch.
+    const beforeRepair = () => node.notReady === null && this.changeWait.begin(false)
+    this.fileWatch =
+      files === undefined ? null : new FileWatch({ files, node, clock, logger, beforeRepair, failed: this.#abort })
     this.#start = options.epochStart ?? null
     node.bootstrapGuard = this.#createBootstrapGuard()
     if (node.role.kind === 'learner') this.#awaitJoin()
@@ -288,7 +291,7 @@ export class EpochRunner {
       epochStart: this.#start,
       listener: this.reconfiguration.listener,
       ending: this.#onEnding,
-      checkFiles: () => this.fileWatch?.check(),
+      fileWatch: this.fileWatch,
       isChanging: () => this.isChanging,
       ended: (next) => this.#advance(next, member.handOver(), member.sessions),
       failed: this.#fail,

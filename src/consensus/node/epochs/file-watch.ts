@@ -23,18 +23,21 @@ export interface FileWatchOptions {
   readonly node: NodeState
   readonly clock: Clock
   readonly logger: Logger
+  /** Called just before a repair makes the replica not ready. */
+  readonly beforeRepair: () => void
   readonly failed: (error: Error) => void
 }
 
 /**
- * Repairs the data directory if a file that the next start needs is deleted or replaced. If it cannot, the replica
- * stops, because further writes must not be reported as durable. So does one that has started on an empty mount point:
- * once its disk is mounted, the next start finds its data.
+ * Repairs the data directory if a file that the next start needs is deleted or replaced. Further writes must not be
+ * reported as durable, so the replica is not ready meanwhile, and stops if the repair fails. So does one that has
+ * started on an empty mount point: once its disk is mounted, the next start finds its data.
  */
 export class FileWatch {
   readonly #options: FileWatchOptions
-  #isChecking = false
-  #isCheckpointing = false
+  /** The check and the checkpoint in progress; null if there is none. Neither rejects. */
+  #checking: Promise<void> | null = null
+  #checkpointing: Promise<void> | null = null
   #failures = 0
   #retryMs = 0
   /** The first missing file of the last loss, and when that was repaired; Infinity until then. */
@@ -58,13 +61,32 @@ export class FileWatch {
     this.#stopTimer()
   }
 
-  get #isRepairing(): boolean {
+  /** Stops, checks every file once more, and tries once to repair them. The member must still run. Never rejects. */
+  async finish(): Promise<void> {
+    const { files, logger } = this.#options
+    this.stop()
+    await this.#checking
+    await this.#checkpointing
+    try {
+      const missing = await files.missing(true)
+      if (missing[0] !== undefined) {
+        this.#beginRepair(missing[0])
+        await files.rewrite(missing)
+        if (missing.some(({ needsCheckpoint }) => needsCheckpoint)) await this.#supersede(missing)
+      }
+      this.#endRepair()
+    } catch (error) {
+      logger.error({ error: (error as Error).message }, 'failed to repair the data directory')
+    }
+  }
+
+  get isRepairing(): boolean {
     return this.#repairedMs === Number.POSITIVE_INFINITY
   }
 
   get warnings(): string[] {
     if (this.#options.clock.now() > this.#repairedMs + REPORT_MS) return []
-    const todo = this.#isRepairing
+    const todo = this.isRepairing
       ? 'do not stop the replica until it has repaired its data directory'
       : 'the replica has repaired its data directory; find out what changes its files'
     return [`${this.#lostPath} was deleted or replaced: ${todo}`]
@@ -72,44 +94,58 @@ export class FileWatch {
 
   /** Starts a check, unless one is in progress: a disk that hangs must not occupy all threads of the pool. */
   check(): void {
-    if (this.#isChecking) return
-    this.#isChecking = true
-    this.#check().then(() => {
-      this.#isChecking = false
+    if (this.#isStopped) return
+    this.#checking ??= this.#check().then(() => {
+      this.#checking = null
     }, this.#fail)
   }
 
   async #check(): Promise<void> {
-    const { files, logger, clock } = this.#options
+    const { files, node, clock } = this.#options
     // The result would be outdated if a checkpoint ended during the lookups.
-    const mayCheckpoint = !this.#isCheckpointing && clock.now() >= this.#retryMs
+    const mayCheckpoint = this.#checkpointing === null && clock.now() >= this.#retryMs
     const missing = await files.missing()
     if (this.#isStopped) return
-    if (missing[0] === undefined) {
-      if (!this.#isRepairing) return
-      this.#repairedMs = clock.now()
-      return logger.warn({}, 'repaired the data directory')
-    }
-    const isNew = !this.#isRepairing
-    if (isNew) {
-      this.#lostPath = missing[0].path
-      this.#repairedMs = Number.POSITIVE_INFINITY
-      for (const warning of this.warnings) warn(logger, warning)
-    }
+    if (missing[0] === undefined) return this.#endRepair()
+    const isNew = this.#beginRepair(missing[0])
     if (isNew || missing.some(({ needsCheckpoint }) => !needsCheckpoint)) await files.rewrite(missing)
-    if (mayCheckpoint && missing.some(({ needsCheckpoint }) => needsCheckpoint)) {
-      this.#checkpoint(missing).catch(this.#fail)
-    }
+    // Clients wait for the check that ends the repair.
+    if (!missing.some(({ needsCheckpoint }) => needsCheckpoint)) return isNew ? this.#check() : undefined
+    if (!mayCheckpoint || node.member?.state.isRunning !== true || node.member.checkpointer === null) return
+    this.#checkpointing = this.#checkpoint(missing).then(() => {
+      this.#checkpointing = null
+    }, this.#fail)
+  }
+
+  /** Returns false if a repair has begun already. */
+  #beginRepair({ path }: RequiredFile): boolean {
+    if (this.isRepairing) return false
+    this.#options.beforeRepair()
+    this.#lostPath = path
+    this.#repairedMs = Number.POSITIVE_INFINITY
+    for (const warning of this.warnings) warn(this.#options.logger, warning)
+    return true
+  }
+
+  #endRepair(): void {
+    if (!this.isRepairing) return
+    this.#repairedMs = this.#options.clock.now()
+    this.#options.logger.warn({}, 'repaired the data directory')
+  }
+
+  async #supersede(missing: readonly RequiredFile[]): Promise<void> {
+    const { files, node } = this.#options
+    await node.member?.checkpointer?.repair()
+    await files.supersede(missing)
   }
 
   async #checkpoint(missing: readonly RequiredFile[]): Promise<void> {
-    const { files, node, clock } = this.#options
-    if (node.member?.state.isRunning !== true || node.member.checkpointer === null) return
-    this.#isCheckpointing = true
+    const { clock } = this.#options
     try {
-      await node.member.checkpointer.repair()
-      await files.supersede(missing)
+      await this.#supersede(missing)
       this.#failures = 0
+      await this.#checking
+      clock.soon(() => this.check())
     } catch (cause) {
       const { code, message } = cause as EpaxosError
       // The end of an epoch aborts a checkpoint, and the next check begins another.
@@ -117,8 +153,6 @@ export class FileWatch {
       this.#retryMs = clock.now() + RETRY_MS
       if (++this.#failures < (code === ErrorCode.diskFull ? MAX_SPACE_FAILURES : MAX_FAILURES)) return
       throw new EpaxosError(ErrorCode.storage, `${this.#lostPath} was deleted or replaced; ${message}`, { cause })
-    } finally {
-      this.#isCheckpointing = false
     }
   }
 

@@ -3,7 +3,7 @@
 import type { LoopClock } from '../../base/clock.ts'
 import { COMMAND_LIMITS, type CommandLimits } from '../../execution/allowance.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import { Flow } from './flow.ts'
+import { Flow, GIVE_UP_MS } from './flow.ts'
 import { less } from './miscounts.ts'
 import { Scheduler } from './scheduler.ts'
 import { Uploads } from './uploads.ts'
@@ -67,6 +67,10 @@ export class Account {
   isClosed = false
   /** Whether the client has ended its input or is gone. It may have failed over, so it awaits no change of epoch. */
   hasEnded = false
+  /** Whether it did so too long after its last input for a half-close. */
+  hasEndedLate = false
+  /** Whether it has ended during a long wait, and may have written elsewhere since. Its groups are then withdrawn. */
+  hasLeft = false
   /** Null for a part of this process, which cannot be disconnected, and after {@link close}. */
   client: BudgetClient | null
   /** For the budget: its waiting reservation, and those of its replies, of which only the first is in the queue. */
@@ -123,8 +127,17 @@ export class Account {
     if (!this.isClosed) this.#budget.release(this, this.bytes - less(this.bytes, bytes, 'bytes of an account'))
   }
 
+  /** Notes that the client has ended its input or is gone, this many ms after its last input was read. Idempotent. */
+  end(idleMs: number): void {
+    if (this.hasEnded) return
+    this.hasEnded = true
+    this.hasEndedLate = idleMs >= GIVE_UP_MS
+    this.hasLeft = this.#budget.hasStalled(idleMs)
+  }
+
   /** Releases everything. Idempotent. */
   close(): void {
+    this.end(0)
     if (!this.isClosed) this.#budget.close(this)
   }
 }
@@ -147,6 +160,8 @@ export class MemoryBudget {
   readonly maxReplyBytes: number
   /** A reply of up to this size needs no reservation, and a request no admission. */
   readonly smallBytes: number
+  /** Whether input that was read this many ms ago may have waited through a stall of the event loop. */
+  hasStalled = (_withinMs: number): boolean => false
   readonly #clock: LoopClock
   readonly #partBytes: number
   readonly #stalledChecks: number
@@ -305,7 +320,7 @@ export class MemoryBudget {
   }
 
   close(account: Account): void {
-    account.isClosed = account.hasEnded = true
+    account.isClosed = true
     this.#accounts.delete(account)
     if (account.client !== null) this.#addIdle(-CONNECTION_BYTES - account.client.extraBytes)
     this.cancel(account)

@@ -118,8 +118,8 @@ export interface MemberOptions extends NodeOptions, SharedParts {
   readonly presumedReadyUntilMs: number
   readonly transport: MemberTransport
   readonly listener: MemberListener
-  /** See `SpaceWatchOptions.checkFiles`. */
-  readonly checkFiles: () => void
+  /** See `FileWatch`; null without a data directory. */
+  readonly fileWatch: { readonly isRepairing: boolean; check(): void; finish(): Promise<void> } | null
   /** Called when a membership change has closed the epoch. */
   readonly ending: () => void
   /** See `Requests.isChanging`. */

@@ -8,6 +8,7 @@ import type { TurnPart } from '../base/turn-part.ts'
 import { type Readiness, ReadOfAll } from '../clients/reads/readiness.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
+import type { Departures } from './departures.ts'
 import type { LongCommands } from './long-commands.ts'
 import type { MemberOptions } from './member-options.ts'
 import type { MemberStateView } from './member-state.ts'
@@ -25,6 +26,7 @@ interface OutageParts {
   readonly core: CoreHandle
   readonly executor: Executor
   readonly longCommands: LongCommands
+  readonly departures: Departures
   readonly frames: Pick<PeerFrames, 'discardKept'>
   readonly proposals: Proposals
   readonly readiness: Pick<Readiness, 'restart'>
@@ -46,8 +48,9 @@ type Abandonable = Required<Pick<TurnPart, 'abandon'>>
  * - {@link onLag}: it executes more slowly than a majority.
  * - {@link noticeGap}: its event loop has stood still for more than `OUTAGE_SILENCE_MS`, for whatever reason.
  *
- * After a shorter gap, connections stay open and requests go on. But during a pause, the peers may have accepted a copy
- * of this data directory instead (§9). So nothing more executes until a quorum has responded to a new probe.
+ * After a shorter gap, connections stay open, and only clients that have left lose their writes ({@link Departures}).
+ * But during a pause, the peers may have accepted a copy of this data directory instead (§9). So nothing more executes
+ * until a quorum has responded to a new probe.
  */
 export class Outages implements TurnPart {
   readonly #member: OutageParts
@@ -72,9 +75,9 @@ export class Outages implements TurnPart {
   }
 
   /** The servers hang up. Clients must not return before the member has executed what it has missed. */
-  #begin(): void {
+  #begin(isCutOff = false): void {
     this.#member.readiness.restart()
-    this.#member.options.listeners.outage.emit()
+    this.#member.options.listeners.outage.emit(isCutOff)
   }
 
   /** Begins an outage, and withdraws the writes of the clients that may fail over. */
@@ -100,7 +103,7 @@ export class Outages implements TurnPart {
     this.#member.frames.discardKept()
     proposals.proposer.withdraw()
     if (this.#contact === 'starting') return
-    if (this.#contact === 'serving') this.#begin()
+    if (this.#contact === 'serving') this.#begin(true)
     this.#contact = 'cut off'
     proposals.abandonRemote(CUT_OFF)
   }
@@ -119,8 +122,25 @@ export class Outages implements TurnPart {
 
   /** Whether the current gap is an outage, which {@link noticeGap} has yet to begin. */
   isLongGap(nowMs: number): boolean {
+    return this.#earlierMs + this.#gapMs(nowMs) > OUTAGE_SILENCE_MS
+  }
+
+  /** The length of the current gap, in ms. */
+  #gapMs(nowMs: number): number {
     const suspendedMs = Math.max(0, this.#member.options.clock.wall() - nowMs - this.#aheadMs)
-    return this.#earlierMs + nowMs - this.#member.longCommands.awakeMs + suspendedMs > OUTAGE_SILENCE_MS
+    return nowMs - this.#member.longCommands.awakeMs + suspendedMs
+  }
+
+  /** See `MemoryBudget.hasStalled`. A port can read the end of a connection before {@link noticeGap} is called. */
+  hasStalled(withinMs: number): boolean {
+    const { options, state, departures } = this.#member
+    const nowMs = options.clock.now()
+    return departures.covers(nowMs - withinMs) || (state.isRunning && this.#gapMs(nowMs) > STALL_MS)
+  }
+
+  /** The rest of the turn would propose before {@link noticeGap} is called. */
+  afterLongCommand(): void {
+    if (this.#gapMs(this.#member.options.clock.now()) > STALL_MS) this.#member.departures.afterWork()
   }
 
   /** Called before each activity. Returns whether an outage has begun; queued frames are then ignored. */
@@ -134,7 +154,8 @@ export class Outages implements TurnPart {
       this.#aheadMs = aheadMs
       return false
     }
-    const gapMs = this.#earlierMs + nowMs - longCommands.awakeMs + suspendedMs
+    const lastMs = nowMs - longCommands.awakeMs + suspendedMs
+    const gapMs = this.#earlierMs + lastMs
     const isOutage = gapMs > OUTAGE_SILENCE_MS
     if (isOutage) this.#beginAfterGap(gapMs)
     this.#aheadMs = aheadMs
@@ -142,7 +163,7 @@ export class Outages implements TurnPart {
     if (pausedMs + suspendedMs > STALL_MS) {
       this.#probe(nowMs)
       if (!isOutage) this.#continueAfter(gapMs, pausedMs)
-    }
+    } else if (!isOutage && lastMs > STALL_MS) member.departures.afterWork()
     return isOutage
   }
 
@@ -170,6 +191,9 @@ export class Outages implements TurnPart {
     this.#member.options.logger.warn({ stalledMs: Math.round(gapMs - this.#earlierMs) }, 'process pause detected')
     this.#earlierMs = this.#check === null ? 0 : gapMs
     this.#member.longCommands.discountPause(pausedMs)
+    // A PreAccept may not have reached the peers. The writes of the clients that are still there leave again.
+    this.#member.proposals.proposer.withdraw()
+    this.#member.departures.afterPause()
   }
 
   /** A peer that has accepted a copy has closed its links to this process, and so does not respond. */

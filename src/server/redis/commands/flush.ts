@@ -12,7 +12,7 @@ import { MAX_KEYS, query, step } from './scans.ts'
 
 const ok = (out: RespWriter) => out.ok()
 
-/** Flushes atomically if no other database has keys, or there are few keys in total; otherwise in several steps. */
+/** Flushes atomically. Without `Format.flushesAtOnce`, the store may decline that, and the flush takes steps. */
 export function flushDb(call: RedisCall): Plan {
   const { database } = call.session
   checkFlushMode(new Arguments('flushdb', call.args.slice(1)))

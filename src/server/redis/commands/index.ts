@@ -3,8 +3,7 @@ import { CONTAINERS, DEFINITIONS } from '../../../store/commands/command-table.t
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import type { CommandDefinition } from '../../../store/commands/handler/definition.ts'
 import { NameIndex } from '../../../store/commands/name-index.ts'
-import type { CommandGroup, CommandHandler, CommandTable, RedisCall, RedisCommand } from '../planning/call.ts'
-import type { Plan } from '../planning/plan.ts'
+import type { CommandGroup, CommandHandler, CommandTable, RedisCommand } from '../planning/call.ts'
 import { container, defineData, isInFormat } from '../planning/table.ts'
 import { RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
@@ -14,8 +13,9 @@ import { CLUSTER } from './cluster.ts'
 import { CONNECTION } from './connection.ts'
 import { dataPlan } from './data.ts'
 import { flushDb } from './flush.ts'
+import { keys } from './keys-walk.ts'
 import { PUBSUB } from './pubsub.ts'
-import { dbSize, keys, randomKey, scan } from './scans.ts'
+import { dbSize, randomKey, scan } from './scans.ts'
 import { SCRIPTS } from './scripts.ts'
 import { SENTINEL } from './sentinel.ts'
 import { SERVER } from './server.ts'
@@ -28,7 +28,7 @@ const SHOWN = 128
  * The data commands that the port carries out in steps or by queries, because they may cover millions of keys. In
  * scripts and transactions, their handlers in the store run instead.
  */
-const STEPWISE: { readonly [name: string]: (call: RedisCall) => Plan } = {
+const STEPWISE: { readonly [name: string]: CommandHandler } = {
   scan,
   keys,
   randomkey: randomKey,

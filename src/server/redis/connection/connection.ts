@@ -5,7 +5,6 @@ import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import { plainHost } from '../../../consensus/node/base/addresses.ts'
 import type { DrainStage } from '../../../consensus/node/base/drain.ts'
 import { OUTAGE_SILENCE_MS } from '../../../consensus/node/base/requests.ts'
-import { GIVE_UP_MS } from '../../../consensus/node/flow/flow.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../../consensus/node/flow/memory-budget.ts'
 import { MIN_QUANTUM_WORK } from '../../../consensus/node/flow/work.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
@@ -13,9 +12,8 @@ import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import type { CallContext, Port } from '../planning/call.ts'
 import { CallRecorder, PendingCall } from '../planning/call-recorder.ts'
 import { planOf } from '../planning/execute.ts'
-import { type FollowUp, isLongAttempt, type PlanGroup } from '../planning/group.ts'
+import type { FollowUp, PlanGroup } from '../planning/group.ts'
 import { alone, type Plan, refused } from '../planning/plan.ts'
-import { INTERRUPTED } from '../resp/errors.ts'
 import {
   type Args,
   CHUNK_BYTES,
@@ -26,7 +24,7 @@ import {
   SKIPPED,
 } from '../resp/parser.ts'
 import { RedisSession, type Wire } from '../state/session.ts'
-import type { Flight } from './flight.ts'
+import { type Flight, retained } from './flight.ts'
 import { Output } from './output.ts'
 import { Pipeline } from './pipeline.ts'
 import type { Requesters } from './requesters.ts'
@@ -132,6 +130,9 @@ export class RedisConnection implements Wire {
   #begunBytes = 0
   #disconnectTimer: Timer | null = null
   #dismissTimer: Timer | null = null
+  #settleTimer: Timer | null = null
+  /** Whether the event loop has just polled for I/O, so that a client which has left is known to have. */
+  #hasPolled = false
   /** The rest of the replies of a group, while they wait for the budget. */
   #unwritten: Generator<void, FollowUp | null> | null = null
   /** Whether the next command waits for the budget. */
@@ -190,19 +191,22 @@ export class RedisConnection implements Wire {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
       const { retries } = this.#pipeline
-      retries.hasEnded = this.#account.hasEnded = true
+      retries.hasEnded = true
+      this.#account.end(this.#runtime.now() - this.session.lastMs)
       // The client may have written elsewhere since, so the writes that have waited must not run.
-      if (retries.hasWaited && this.#runtime.now() - this.session.lastMs >= GIVE_UP_MS) this.hangUp()
+      if (retries.hasWaited && this.#account.hasEndedLate) this.hangUp()
       else this.#advance()
     })
     socket.once('close', () => {
       this.session.hasEnded = true
       this.session.endWait?.('gone')
+      this.#account.end(this.#runtime.now() - this.session.lastMs)
       this.#account.close()
       // A timer would retain all that the budget has just stopped counting.
       this.#probeTimer?.cancel()
       this.#disconnectTimer?.cancel()
       this.#dismissTimer?.cancel()
+      this.#settleTimer?.cancel()
       this.#output.clear()
       this.#guard(() => this.#pipeline.abort())
     })
@@ -309,6 +313,23 @@ export class RedisConnection implements Wire {
     this.session.endWait?.('gone')
     this.#guard(() => this.#pipeline.abort())
   }
+
+  /**
+   * Hangs up in an outage. The writes in flight that are applied within a request timeout get their replies first,
+   * because many clients would send them again. A replica that is cut off cannot learn their outcomes.
+   */
+  giveUp(isCutOff: boolean): void {
+    const pipeline = this.#pipeline
+    if (pipeline.isSettling) return
+    if (isCutOff || !pipeline.hasWrites) return this.hangUp()
+    pipeline.isSettling = this.session.isClosing = true
+    this.#settleTimer = this.#runtime.after(this.#options.port.replica.requestTimeoutMs, () => this.hangUp()).unref()
+    this.#read()
+  }
+
+  /** Whether the replica has given up its clients, or is about to. */
+  readonly #isOutage = (): boolean =>
+    this.#pipeline.isSettling || this.#options.port.replica.notReady?.kind === 'paused'
 
   /** Closes the connection if this stage of a drain allows it now. Returns whether the stage need not wait for it. */
   drain(stage: DrainStage): boolean {
@@ -448,6 +469,18 @@ export class RedisConnection implements Wire {
     }
   }
 
+  /** Continues with {@link #hasPolled} set, once the rest of the input and its end may have been read. */
+  #yieldToPoll(): void {
+    const [resume, runtime] = [this.#yield(), this.#runtime]
+    const afterPolls = () => {
+      this.#hasPolled = true
+      resume()
+      this.#hasPolled = false
+    }
+    // If the caller runs in an I/O callback, no poll precedes the first action.
+    runtime.soon(() => runtime.soon(() => runtime.soon(afterPolls)))
+  }
+
   /**
    * A blocking command that has started always continues: it holds a position in a queue, and others wait behind it.
    */
@@ -514,7 +547,8 @@ export class RedisConnection implements Wire {
   }
 
   #mayReadAhead(): boolean {
-    if (!this.#hasMuchInput) return true
+    // In an outage, further input is discarded, and only its end matters.
+    if (!this.#hasMuchInput || this.#pipeline.isSettling) return true
     if (this.#lacksMemory || this.#unwritten !== null || !this.session.isAdmitted) return false
     if (this.#isBuffering) return this.#reserve(CHUNK_BYTES)
     const maxBytes = (this.#pipeline.retries.hasWaited ? 2 : 1) * READ_AHEAD_BYTES
@@ -528,8 +562,9 @@ export class RedisConnection implements Wire {
 
   /** Passes the next group to the pipeline. Returns false if there is none, or if it must wait. */
   #submitNext(): boolean {
-    if (this.#awaitsEpoch) return false
     const pipeline = this.#pipeline
+    if (pipeline.isSettling && !pipeline.hasWrites) this.hangUp()
+    if (this.#awaitsEpoch || pipeline.isSettling) return false
     if (!this.#hasInput && pipeline.pending.isEmpty) {
       if (pipeline.first !== undefined) return false
       this.session.commandBytes = 0
@@ -649,25 +684,27 @@ export class RedisConnection implements Wire {
 
   #reply(flight: Flight): void {
     const { group, response = null } = flight
+    // A write that was not applied gets no reply in an outage, so that its client sends it elsewhere.
+    if (this.#pipeline.isSettling && response !== null && response.outcome !== 'done') return this.hangUp()
     if (flight.isRetried) return this.#pipeline.end({ plans: group.plans, reason: 'step' })
     if (response?.outcome === 'refused' && ELSEWHERE.includes(response.code)) this.#disconnectIfRefusing()
     const isLost =
       response?.outcome === 'refused' ? response.code === ErrorCode.timeout : response?.outcome === 'unknown'
     // Clients recover from a closed connection, whereas an error that they do not know ends some workers.
     if (isLost && this.#options.port.replica.notReady !== null) return this.hangUp()
-    // After a long pause, the client may have failed over: its input is discarded, and its pops are put back.
-    // The command that has caused the pause must still get a reply.
+    // After a long pause, the client may have failed over, so its input is discarded.
     if (response?.outcome === 'refused' && response.notReady === 'paused') return this.hangUp()
-    if (
-      group.onlyPops &&
-      this.#options.port.replica.notReady?.kind === 'paused' &&
-      !this.#pipeline.hasLaterLongAttempt
-    ) {
-      if (group.profiles.some(isLongAttempt)) this.#send(Buffer.from(`-${INTERRUPTED}\r\n`.repeat(group.plans.length)))
-      return this.hangUp()
+    if (group.hasPops && response?.outcome === 'done') {
+      const isOutage = this.#isOutage()
+      // The elements are put back, because they would be lost with a reply that no client reads.
+      if (this.#account.hasLeft || (isOutage && this.#account.hasEnded)) return this.hangUp()
+      if (isOutage && !this.#hasPolled) {
+        flight.response = retained(response)
+        return this.#yieldToPoll()
+      }
     }
     this.#pipeline.beginReplies(flight)
-    this.#write(group.reply(response, this.#options.out, this.#recorder, this.#options.port.replica))
+    this.#write(group.reply(response, this.#options.out, this.#recorder, this.#isOutage))
   }
 
   /** Writes replies within this turn's time budget, then continues in the next turn. All are sent together. */

@@ -9,7 +9,7 @@ import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import { localKeys } from '../../../store/requests.ts'
 import type { Port } from '../planning/call.ts'
-import { type FollowUp, isLongAttempt, PlanGroup } from '../planning/group.ts'
+import { type FollowUp, PlanGroup } from '../planning/group.ts'
 import { Flight, retained, UndeliveredPops } from './flight.ts'
 import { bytesOf, PendingPlans } from './pending-plans.ts'
 import { Retries } from './retries.ts'
@@ -56,6 +56,8 @@ export interface PipelineListener {
 export class Pipeline {
   readonly pending = new PendingPlans()
   readonly retries: Retries
+  /** Set when the replica gives up its clients. The flights then wait for their final responses. */
+  isSettling = false
   readonly #port: Pick<Port, 'replica' | 'runtime'>
   readonly #account: Account
   readonly #listener: PipelineListener
@@ -114,9 +116,9 @@ export class Pipeline {
     return this.#flights.some(({ group, response }) => group.hasPops && response === undefined)
   }
 
-  /** Whether a flight behind the {@link first} has made an attempt that is long enough to cause an outage. */
-  get hasLaterLongAttempt(): boolean {
-    return this.#flights.slice(1).some(({ group }) => group.profiles.some(isLongAttempt))
+  /** Whether a group that writes is in flight. */
+  get hasWrites(): boolean {
+    return this.#writes > 0
   }
 
   /** The memory of the planned commands, and of their results, in bytes. */
@@ -226,6 +228,8 @@ export class Pipeline {
 
   #onResponse(flight: Flight, response: GroupResponse | null): void {
     if (flight.isRecalled) return
+    if (this.isSettling && response?.outcome === 'unknown' && response.onSettled !== undefined)
+      return response.onSettled((last) => this.#onResponse(flight, last))
     const isImmediate = flight === this.first && this.#listener.repliesAtOnce(flight.group)
     flight.response = isImmediate || response === null ? response : retained(response)
     if (response?.outcome === 'unknown' && flight.group.writes) {

@@ -18,6 +18,7 @@ import {
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import {
   cacheCommand,
+  expiringScript,
   missingScope,
   type Scope,
   TextForm,
@@ -40,6 +41,9 @@ export const PLAN_BYTES = 512
 
 /** This retry of a script with undeclared keys may access all keys, so it is the last one. */
 const LAST_RETRY = 3
+
+/** An `EXEC` is sent again this often with a new view. Then it aborts. */
+const MAX_STALE_VIEWS = 3
 
 const NONE: readonly CommandResult[] = []
 
@@ -244,12 +248,14 @@ export class PlanGroup {
 
   /**
    * Writes the replies, yielding after each plan that {@link isLong}. Stops at the first plan that needs a follow-up.
+   *
+   * @param isOutage returns whether the replica gives up the connection, so that no follow-up can run
    */
   *reply(
     response: GroupResponse | null,
     out: RespWriter,
     recorder: CallRecorder,
-    replica: Pick<Requests, 'notReady'>,
+    isOutage: () => boolean,
   ): Generator<void, FollowUp | null> {
     const isBegun = this.plans[0]?.isBegun === true
     const error =
@@ -282,7 +288,7 @@ export class PlanGroup {
         recorder.executed(profile, results.status === Status.applied)
         const followUp = this.#writeResult(at, results, profile, out)
         if (followUp !== null) {
-          if (isBegun || !isLongAttempt(profile) || replica.notReady?.kind !== 'paused') return followUp
+          if (isBegun || !isLongAttempt(profile) || !isOutage()) return followUp
           fail(plan, INTERRUPTED, out)
           recorder.replied(out.errorPrefixAt(replyStart))
           return { plans: followUp.plans.slice(1), reason: 'step' }
@@ -321,7 +327,7 @@ export class PlanGroup {
 }
 
 /** Whether an attempt took so long that it counts as the cause of an outage that follows it. */
-export function isLongAttempt(profile: CommandProfile | null | undefined): boolean {
+function isLongAttempt(profile: CommandProfile | null | undefined): boolean {
   return (profile?.ms ?? 0) >= OUTAGE_SILENCE_MS / 2
 }
 
@@ -416,15 +422,18 @@ export function write(plan: Plan, result: Uint8Array, out: RespWriter, profile?:
     out.error('NOSCRIPT No matching script. Please use EVAL.')
     return null
   }
+  if (result[0] === ResultOutcome.due) return asOne({ ...plan, operations: plan.operations.map(expiringScript) })
   if (result[0] === ResultOutcome.noTime) {
     fail(plan, NO_TIME, out)
     return null
   }
   const { outcome, results } = resultsOf(plan, result)
+  const isStale = outcome === ResultOutcome.staleView
+  if (isStale && plan.staleViews !== MAX_STALE_VIEWS) return { ...plan, staleViews: (plan.staleViews ?? 0) + 1 }
   const next = outcome === ResultOutcome.done ? (plan.more?.(result, results) ?? null) : null
   if (next !== null) return next
   if (outcome === ResultOutcome.done) replyOf(plan, results, out, result)
-  else if (outcome === ResultOutcome.unmet && plan.unmet !== undefined) plan.unmet(out)
+  else if ((isStale || outcome === ResultOutcome.unmet) && plan.unmet !== undefined) plan.unmet(out)
   else fail(plan, failed(outcome), out)
   return null
 }

@@ -1,5 +1,5 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
-import { type Change, Watch } from '../../../consensus/execution/watch.ts'
+import { type Change, decodeWatch, encodeWatch, Watch } from '../../../consensus/execution/watch.ts'
 import type { Logger } from '../../../consensus/node/base/logger.ts'
 import type { Requests } from '../../../consensus/node/base/requests.ts'
 import { askReplica } from '../../../consensus/node/local-calls.ts'
@@ -36,7 +36,11 @@ export class KeyspaceEvents {
   refresh(): void {
     if (this.#isClosed || this.#channels.hasKeyspaceSubscribers === (this.#watch !== null)) return
     if (this.#watch !== null) return this.#stop()
-    const watch = new Watch(new Uint8Array(0), {}, askReplica(this.#replica, this.#runtime))
+    const ask = askReplica(this.#replica, this.#runtime)
+    const watch = new Watch(new Uint8Array(0), {}, (group, isOpen) => {
+      const { prefix, token } = decodeWatch(group)
+      return ask(encodeWatch(prefix, token, true), isOpen)
+    })
     this.#watch = watch
     this.#publish(watch).catch((error) => {
       this.#logger.warn({ error: error.message }, 'failed to watch keys for keyspace notifications; retrying')
@@ -66,7 +70,9 @@ export class KeyspaceEvents {
     let isEvent = true
     for await (const { changes } of watch.batches()) {
       for (const change of changes) {
-        if (change.type === 'compacted') {
+        // A gap is the flush of one database.
+        if (change.type === 'compacted' && change.keyBytes.length > 0) this.#onLoss(databaseOf(change.keyBytes)[0])
+        else if (change.type === 'compacted') {
           isEvent = false
           this.#onLoss()
         } else if (change.type === 'current') isEvent = true
@@ -76,8 +82,9 @@ export class KeyspaceEvents {
     }
   }
 
-  #onLoss(): void {
-    const clients = this.#channels.disconnect('keyspace')
+  /** @param database by default, events of any database are lost */
+  #onLoss(database?: number): void {
+    const clients = this.#channels.disconnect(database ?? 'keyspace')
     if (clients > 0) this.#logger.warn({ clients }, 'disconnected subscribers: keyspace notifications may be lost')
   }
 

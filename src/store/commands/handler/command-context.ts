@@ -1,8 +1,11 @@
+import type { FootprintBuilder } from '../../../core/engine/footprint.ts'
 import { executing } from '../../base/profiler.ts'
 import { databaseOf } from '../../encoding/databases.ts'
+import { declareKey } from '../../encoding/namespaces.ts'
 import type { RespWriter } from '../../encoding/resp-writer.ts'
 import type { Roles } from '../../encoding/roles.ts'
 import { Collection, type TypeName } from '../../keyspace/collection.ts'
+import { accessTime, expireAtAccess, isKeyDue } from '../../keyspace/due-keys.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { PagedString, type StringValue } from '../../keyspace/paged-string.ts'
 import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from './arguments.ts'
@@ -26,6 +29,8 @@ export interface CommandInput extends BoundArguments {
   readonly nowMs: number
   /** Two random 32-bit words, which no other command has. */
   readonly seed: readonly [number, number]
+  /** The script that calls the command, if any. It draws one time for all its commands. */
+  readonly script?: { readonly nowUs: number; readonly isRead: boolean }
 }
 
 /** The context of one command: its keys and its other arguments, in the order in which they were sent. */
@@ -38,7 +43,7 @@ export class CommandContext extends Arguments {
   /** The command has read {@link nowMs}, and was stamped without a time: its outcome is `noTime`. */
   lacksTime = false
   readonly #keyspace: Keyspace
-  readonly #moment: Pick<CommandInput, 'nowMs' | 'seed'>
+  readonly #moment: Pick<CommandInput, 'nowMs' | 'seed' | 'script'>
   readonly #isWide: boolean
   readonly #isWrite: boolean
   #random = 0
@@ -66,6 +71,22 @@ export class CommandContext extends Arguments {
     if (nowMs !== 0) return nowMs
     this.lacksTime = true
     throw new ReplyError('TRYAGAIN the time is not known')
+  }
+
+  /** Like {@link nowMs}, but never before a time that was drawn for one of the keys, which the command must write. */
+  drawTime(): number {
+    const { nowMs } = this
+    const { format, times } = this.#keyspace
+    if (!format.ordersTimes) return nowMs
+    const declare = (keys: FootprintBuilder) => {
+      for (const key of this.keys) declareKey(keys, true, key)
+    }
+    return Math.floor((this.#moment.script?.nowUs ?? times.draw({ stampUs: 1000 * nowMs, stepUs: 0, declare })) / 1000)
+  }
+
+  /** The time since `thenMs`, in ms. The command that has stored that time may have a later stamp than this one. */
+  elapsedSince(thenMs: number): number {
+    return this.#keyspace.format.ordersTimes ? Math.max(0, this.nowMs - thenMs) : this.nowMs - thenMs
   }
 
   /** Returns the next pseudo-random integer in `[0, below)`. */
@@ -132,9 +153,15 @@ export class CommandContext extends Arguments {
   /** Like {@link look}, for a key that the command does not name. The command must interfere with all others. */
   other(key: Uint8Array): Collection | StringValue | null {
     if (!this.#isWide) throw new ReplyError('ERR the command reads keys that it does not name')
+    expireAtAccess(this.#keyspace, key, this.#moment.nowMs, this.#moment.script?.isRead === true)
     const found = this.look(key)
     executing.profile?.addLookup(found !== null)
     return found
+  }
+
+  /** Whether a key that the command does not name is still stored, although its expiry time has passed. */
+  isDue(key: Uint8Array): boolean {
+    return isKeyDue(this.#keyspace, key, accessTime(this.#keyspace, this.#moment.nowMs))
   }
 
   /**

@@ -39,6 +39,8 @@ export interface Declaration {
   readonly since?: number
   readonly blocks?: Blocking
   readonly pops?: Pop
+  /** The handler may call `CommandContext.drawTime`. */
+  readonly drawsTime?: boolean
   /** Restricts the flag `deletes` to some calls, because the others can cost more than writing their data did. */
   readonly deletesIf?: (call: Arguments) => boolean
   /** Whether the keys that a call writes count as keyspace hits or misses. Keys that it only reads always do. */
@@ -67,6 +69,7 @@ export class CommandDefinition {
   readonly since: number
   readonly blocks: Blocking | null
   readonly pops: Pop | null
+  readonly drawsTime: boolean
   readonly opcode: Declaration['opcode']
   readonly run: Declaration['run']
   readonly isWrite: boolean
@@ -88,6 +91,7 @@ export class CommandDefinition {
     this.since = since
     this.blocks = blocks ?? null
     this.pops = pops ?? null
+    this.drawsTime = declaration.drawsTime ?? false
     this.deletesIf = deletesIf
     this.countsHitsIf = countsHitsIf
     this.opcode = opcode

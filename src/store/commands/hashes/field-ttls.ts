@@ -1,20 +1,17 @@
 import { latin1 } from '../../../core/base/bytes.ts'
 import { allocateRanks } from '../../base/scratch.ts'
 import type { Collection } from '../../keyspace/collection.ts'
-import { expiredUntil, TIME_BYTES, timeAt, timeBytes } from '../../keyspace/collection-root.ts'
-import { type Entry, entryOf } from '../../tree/entries.ts'
+import { expiredUntil, TIME_BYTES } from '../../keyspace/collection-root.ts'
+import { noteExpiry } from '../../keyspace/due-keys.ts'
+import { expireFields, fieldExpiry, removeField, setFieldExpiry, stampOf } from '../../keyspace/field-times.ts'
+import type { Entry } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
 import { reads, writes } from '../handler/key-specs.ts'
 import { memberKey } from '../handler/members.ts'
 
-const NOTHING = new Uint8Array(0)
-
 /** What the commands reply for each field. */
 const Code = { noField: -2, noTtl: -1, unmet: 0, done: 1, deleted: 2 } as const
-
-/** One command removes at most this many expired fields, which takes some tens of ms. */
-export const MAX_REMOVED = 2000
 
 /** Stands for an expiry time that has passed when it is set: the field is deleted at once. */
 export const PASSED = -1
@@ -104,28 +101,7 @@ function deleteExpired(context: CommandContext): void {
   const atMs = Math.min(Math.max(0, context.number(0)), Number.MAX_SAFE_INTEGER - 1)
   const due = hash?.fieldsDueAt(atMs) ?? 0
   context.out.integer(due)
-  if (hash === null || due === 0) return
-  const byTime = hash.tree(2)
-  const [beforeMs, untilMs] = [expiredUntil(hash), timeAt(byTime.at(due - 1).key)]
-  setTimes(hash, Math.max(beforeMs, untilMs))
-  // A hash without live fields is removed as a whole when it is saved.
-  const removes = hash.count > 0 && (due <= MAX_REMOVED || context.word(1) === 'PURGE')
-  for (let left = removes ? Math.min(due, MAX_REMOVED) : 0; left > 0; left--) {
-    removeField(hash, byTime.at(0).key.slice(TIME_BYTES))
-  }
-  if (removes || untilMs > beforeMs) hash.save()
-}
-
-/** When a field expires, by its key in the first tree; 0 for never. */
-export function fieldExpiry(hash: Collection, key: Uint8Array): number {
-  const value = hash.tree(1).get(key)
-  return value === null ? 0 : timeAt(value)
-}
-
-/** The latest time of the commands that gave a field its TTL; 0 if it has none. */
-function stampOf(hash: Collection, key: Uint8Array): number {
-  const value = hash.tree(1).get(key)
-  return value === null ? 0 : timeAt(value, TIME_BYTES)
+  if (hash !== null && due > 0) noteExpiry(context.keyspace, expireFields(hash, due, context.word(1) === 'PURGE'))
 }
 
 /** Whether a field has expired, but is still stored. */
@@ -181,12 +157,6 @@ function searchLive(hash: Collection, n: number): number {
   return n + low
 }
 
-/** Removes a field with its TTL; returns whether it was stored. */
-export function removeField(hash: Collection, key: Uint8Array): boolean {
-  if (hash.extra.length > 0) setFieldExpiry(hash, key, 0)
-  return hash.elements.delete(key)
-}
-
 /**
  * The expiry time that a TTL gives to a field, or {@link PASSED}. As for keys (../keys/ttl-operations.ts), a duration
  * counts from the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
@@ -200,38 +170,6 @@ export function expiryOf(context: CommandContext, hash: Collection, key: Uint8Ar
 
 function remainingMs(context: CommandContext, expiresAt: number, stampMs: number): number {
   return Math.max(0, expiresAt - Math.max(context.nowMs, stampMs))
-}
-
-/**
- * @param expiresAt 0 for none
- * @param sentMs the time of the command, if it sets a TTL
- */
-export function setFieldExpiry(hash: Collection, key: Uint8Array, expiresAt: number, sentMs = 0): void {
-  const [byField, byTime] = [hash.tree(1), hash.tree(2)]
-  const presentMs = fieldExpiry(hash, key)
-  if (presentMs > 0) byTime.delete(afterTime(presentMs, key))
-  else if (expiresAt === 0) return
-  if (expiresAt === 0) byField.delete(key)
-  else {
-    byField.put(key, entryOf(key, afterTime(expiresAt, timeBytes(Math.max(sentMs, stampOf(hash, key))))))
-    const timed = afterTime(expiresAt, key)
-    byTime.put(timed, entryOf(timed, NOTHING))
-  }
-  setTimes(hash, expiredUntil(hash))
-}
-
-/** Updates the earliest expiry time of a hash, and sets {@link expiredUntil} if a stored field expires by `untilMs`. */
-function setTimes(hash: Collection, untilMs: number): void {
-  const byTime = hash.tree(2)
-  const nextMs = byTime.count === 0 ? 0 : timeAt(byTime.at(0).key)
-  hash.extra = nextMs === 0 ? NOTHING : afterTime(nextMs, nextMs <= untilMs ? timeBytes(untilMs) : NOTHING)
-}
-
-function afterTime(timeMs: number, rest: Uint8Array): Uint8Array {
-  const bytes = new Uint8Array(TIME_BYTES + rest.length)
-  bytes.set(timeBytes(timeMs))
-  bytes.set(rest, TIME_BYTES)
-  return bytes
 }
 
 /** Parses `FIELDS numfields field…`, which starts at an argument and ends the command. */

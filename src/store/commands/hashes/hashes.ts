@@ -3,6 +3,7 @@ import { allocateRanks, compareMetered, sortRanks } from '../../base/scratch.ts'
 import type { Span } from '../../base/spans.ts'
 import type { Collection } from '../../keyspace/collection.ts'
 import { expiredUntil, fewFields } from '../../keyspace/collection-root.ts'
+import { fieldExpiry, removeField, setFieldExpiry } from '../../keyspace/field-times.ts'
 import { Entry, entryOf } from '../../tree/entries.ts'
 import { parseInteger } from '../handler/arguments.ts'
 import { type CommandContext, NO_FLOAT, ReplyError, SYNTAX } from '../handler/command-context.ts'
@@ -10,19 +11,7 @@ import { addDecimals, addIntegers, INFINITE, MAX_NUMBER_LENGTH } from '../handle
 import type { Declarations } from '../handler/definition.ts'
 import { reads, writes } from '../handler/key-specs.ts'
 import { entriesAt, HASH_BYTES, memberKey, randomRanks, scan, writeMember } from '../handler/members.ts'
-import {
-  expiryOf,
-  fieldExpiry,
-  fieldOptions,
-  fieldsOf,
-  isExpired,
-  isLive,
-  liveRanks,
-  liveValue,
-  PASSED,
-  removeField,
-  setFieldExpiry,
-} from './field-ttls.ts'
+import { expiryOf, fieldOptions, fieldsOf, isExpired, isLive, liveRanks, liveValue, PASSED } from './field-ttls.ts'
 
 /** A hash with at most this many fields is searched linearly. */
 const FEW_FIELDS = 16
@@ -250,6 +239,7 @@ function setEx(context: CommandContext): void {
       if (ttl !== null) setFieldExpiry(hash, key, expiresAt, context.nowMs)
     }
   }
+  if (hash.count === 0) context.keyspace.touch(context.keys[0] as Uint8Array)
   hash.save()
   context.out.integer(1)
 }

@@ -18,6 +18,7 @@ export const STREAMS: Declarations = {
         '[field value …]',
       'Adds an entry.',
     ],
+    drawsTime: true,
     run: add,
   },
   xlen: {

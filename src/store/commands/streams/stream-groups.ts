@@ -298,7 +298,7 @@ function pending(context: CommandContext): void {
     throw new ReplyError(`NOGROUP No such key '${nameOf(context)}' or consumer group '${context.text(0)}'`)
   }
   if (args.length === 1) return summarize(context, group)
-  const since = hasIdle ? context.nowMs - idleMs : ALL
+  const since = hasIdle && (idleMs > 0 || !context.keyspace.format.ordersTimes) ? context.nowMs - idleMs : ALL
   out.arrayOf(() => {
     let count = 0
     for (const { id, consumer, deliveredMs, deliveries } of group.pendingOf(args[at + 3] ?? null, from, to)) {
@@ -386,7 +386,7 @@ function claim(context: CommandContext): void {
     for (const id of ids) {
       const present = group.pending(id)
       if (!stream.has(id)) group.acknowledge(id)
-      else if (present === null ? isForced : context.nowMs - present.deliveredMs >= idleMs) {
+      else if (present === null ? isForced : context.elapsedSince(present.deliveredMs) >= idleMs) {
         writeClaimed(context, stream.entries.entry, isBare)
         // An entry that FORCE makes pending starts with one delivery.
         const deliveries = retryCount >= 0 ? retryCount : (present?.deliveries ?? 1) + (isBare ? 0 : 1)
@@ -435,7 +435,7 @@ function claimSome(context: CommandContext): void {
       if (!stream.has(id)) {
         group.acknowledge(id)
         deleted.append(id).endKey().endEntry()
-      } else if (context.nowMs - deliveredMs >= idleMs) {
+      } else if (context.elapsedSince(deliveredMs) >= idleMs) {
         writeClaimed(context, stream.entries.entry, isBare)
         group.deliver({ id, consumer, deliveredMs: context.nowMs, deliveries: isBare ? deliveries : deliveries + 1 })
         claimed++

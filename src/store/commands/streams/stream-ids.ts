@@ -112,7 +112,8 @@ export function newId(context: CommandContext, text: string, last: Id): Id {
   const isNew = (id: Id) => compareIds(id, last) > 0
   if (text === '*') {
     meter.spend(COMPARE_WORK)
-    const next = context.nowMs > timeAt(last) ? timeBytes(context.nowMs, ID_BYTES) : neighbour(last)
+    const nowMs = context.drawTime()
+    const next = nowMs > timeAt(last) ? timeBytes(nowMs, ID_BYTES) : neighbour(last)
     if (next === null)
       throw new ReplyError('ERR The stream has exhausted the last possible ID, unable to add more items')
     return next

@@ -1,4 +1,4 @@
-import { DATABASE_MARK, DATABASES } from '../../encoding/databases.ts'
+import { DATABASES, databaseAt } from '../../encoding/databases.ts'
 
 /** Times are summed in two parts, below and above this, because their plain sum would soon be rounded. */
 const SPLIT = 2 ** 26
@@ -11,13 +11,17 @@ export class ExpiryTotals {
 
   /** Adds or removes the expiry time of the stored key `bytes[start, end)`. */
   change(bytes: Uint8Array, start: number, end: number, timeMs: number, sign: 1 | -1): void {
-    const database = bytes[start] === DATABASE_MARK && end - start > 1 ? (bytes[start + 1] as number) : 0
+    const database = databaseAt(bytes, start, end)
     // HTTP clients can write keys that belong to no database.
     if (database >= DATABASES) return
     const high = Math.floor(timeMs / SPLIT)
     ;(this.#counts[database] as number) += sign
     ;(this.#low[database] as number) += sign * (timeMs - high * SPLIT)
     ;(this.#high[database] as number) += sign * high
+  }
+
+  clear(database: number): void {
+    this.#counts[database] = this.#low[database] = this.#high[database] = 0
   }
 
   countOf(database: number): number {

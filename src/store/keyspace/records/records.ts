@@ -117,10 +117,11 @@ export class Records implements BlockOwner {
   setExpiry(record: number, timeMs: number): void {
     this.#setWord(record, VALUE, this.#slab.word(record, VALUE) | TIMED)
     this.expiries.add(record, timeMs)
-    this.#countExpiry(record, timeMs, 1)
+    this.countExpiry(record, timeMs, 1)
   }
 
-  #countExpiry(record: number, timeMs: number, sign: 1 | -1): void {
+  /** Adds an expiry time of a record to {@link expiryTotals}, or subtracts it. */
+  countExpiry(record: number, timeMs: number, sign: 1 | -1): void {
     this.expiryTotals.change(this.bytes(record), this.keyStart(record), this.valueStart(record), timeMs, sign)
   }
 
@@ -146,7 +147,7 @@ export class Records implements BlockOwner {
   clearExpiry(record: number): void {
     const position = this.#position(record)
     if (position < 0) return
-    this.#countExpiry(record, this.expiries.at(position), -1)
+    this.countExpiry(record, this.expiries.at(position), -1)
     this.expiries.remove(position)
     this.setPosition(record, NOT_IN_HEAP)
   }

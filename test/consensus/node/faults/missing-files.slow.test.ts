@@ -2,9 +2,10 @@
 import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
 import type { Logger } from '../../../../src/consensus/node/base/logger.ts'
-import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
+import { type GroupResponse, requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { Checkpointer } from '../../../../src/consensus/node/checkpoints/checkpointer.ts'
 import type { ReplicaOptions } from '../../../../src/consensus/node/options.ts'
 import { Replica } from '../../../../src/consensus/node/replica.ts'
@@ -54,10 +55,14 @@ class Subject {
   failure: (Error & { code?: string }) | null = null
   acknowledged = 0
   replica!: Replica
+  onLog: (message: string) => void = () => {}
 
   static async open(data: string, options: Options): Promise<Subject> {
     const subject = new Subject()
-    const record = (_: object, message: string) => void subject.log.push(message)
+    const record = (_: object, message: string) => {
+      subject.log.push(message)
+      subject.onLog(message)
+    }
     const logger: Logger = { info: record, warn: record, error: record }
     const onFailure = (error: Error) => {
       subject.failure = error
@@ -99,7 +104,8 @@ const { missing } = RequiredFiles.prototype
 const { of } = RequiredFiles
 RequiredFiles.of = async (directory, ...others) => {
   const files = await of(directory, ...others)
-  files.missing = () => missing.call(files).finally(() => checks.set(directory.path, checksOf(directory.path) + 1))
+  files.missing = (checksAll) =>
+    missing.call(files, checksAll).finally(() => checks.set(directory.path, checksOf(directory.path) + 1))
   return files
 }
 const checksOf = (data: string) => checks.get(data) ?? 0
@@ -240,6 +246,44 @@ test('a shutdown during the repair waits for it', () =>
     await assertRestartsWith(subject.acknowledged, data)
   }))
 
+for (const name of ['identity.json', 'journal/1', 'journal/3', 'checkpoints/1']) {
+  test(`a shutdown repairs a loss that no check has noticed: ${name}`, () =>
+    withSingle({}, async (subject, data) => {
+      await fill(subject, data, 'file', true)
+      remove(join(data, name))
+      await subject.replica.close()
+      assert.ok(subject.isRepaired)
+      await assertRestartsWith(subject.acknowledged, data)
+    }))
+}
+
+test('a shutdown that cannot repair the directory logs that, and ends', () =>
+  withSingle({}, async (subject, data) => {
+    await fill(subject, data, 'file', true)
+    subject.machine.canSnapshot = false
+    remove(join(data, 'checkpoints/1'))
+    await subject.replica.close()
+    assert.ok(subject.log.includes('failed to repair the data directory'))
+  }))
+
+test('a remote client waits for a short repair', () =>
+  withSingle({}, async (subject, data) => {
+    await fill(subject, data, 'file', true)
+    const requests = requestsOf(subject.replica)
+    const seen = new Promise((resolve) => {
+      subject.onLog = (message) => {
+        if (!message.includes('do not stop')) return
+        const sinceMs = performance.now()
+        requests.submit(encodeGroup([SMALL]), ({ outcome }) => {
+          // On a slow machine, the repair can outlast the wait of a second.
+          resolve(outcome === 'done' ? subject.isRepaired : performance.now() - sinceMs > 900)
+        })
+      }
+    })
+    remove(join(data, 'checkpoints/1'))
+    assert.is(await seen, true)
+  }))
+
 test('touch raises no alarm', () =>
   withSingle({}, async (subject, data) => {
     await fill(subject, data, 'file', true)
@@ -257,8 +301,11 @@ test('a change of epoch right after the loss of a checkpoint does not end the re
     await checked(subject, data)
     const numbers = readdirSync(join(data, 'checkpoints')).map(Number).filter(Boolean)
     remove(join(data, 'checkpoints', `${Math.max(...numbers)}`))
-    for (const isReadOnly of [true, false])
-      await requestsOf(subject.replica).change({ kind: 'writes', isReadOnly }, false)
+    for (const isReadOnly of [true, false]) {
+      // The replica refuses a change once it has noticed the loss.
+      const change = () => requestsOf(subject.replica).change({ kind: 'writes', isReadOnly }, false)
+      await change().catch(() => subject.replica.ready().then(change))
+    }
     await checked(subject, data)
     await until(() => subject.isRepaired || subject.losses.length === 0, 'the repair')
     const copy = copyOf(data)
@@ -267,7 +314,7 @@ test('a change of epoch right after the loss of a checkpoint does not end the re
     await assertRestartsWith(subject.acknowledged, copy)
   }))
 
-test('the repair waits for space', () =>
+test('the repair waits for space, and no write is acknowledged meanwhile', () =>
   withSingle({}, async (subject, data) => {
     subject.machine.snapshot = () => [Buffer.from(`${subject.machine.count}`.padEnd(12 << 20))]
     await fill(subject, data, 'file', true)
@@ -275,8 +322,13 @@ test('the repair waits for space', () =>
     await checked(subject, data)
     remove(join(data, 'checkpoints/1'))
     await until(() => repairsWithoutSpace > 3 || subject.isRepaired, 'four attempts', 30_000)
+    const remote = await new Promise<GroupResponse>((resolve) =>
+      requestsOf(subject.replica).submit(encodeGroup([SMALL]), resolve),
+    )
+    assert.equal([remote.outcome, subject.replica.notReady], ['refused', 'repairing the data directory'])
+    const embedded = subject.write(SMALL).then(() => subject.isRepaired)
     short.delete(data)
-    await until(() => subject.isRepaired, 'the repair', 30_000)
+    assert.is(await embedded, true)
     await assertRestartsWith(subject.acknowledged, copyOf(data))
   }))
 

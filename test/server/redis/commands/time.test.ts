@@ -66,9 +66,9 @@ function aheadBy(us: number, store = new KeyValueStore()): LocalClient {
 }
 
 /** The integers that a script returns. It has the function `now`, which returns the µs since {@link NOW_MS}. */
-function run(client: LocalClient, text: string): number[] {
+function run(client: LocalClient, text: string, keys = ['k']): number[] {
   const now = `local function now() local t = redis.call('time') return (t[1] - ${NOW_MS / 1000}) * 1e6 + t[2] end`
-  const reply = String(client.ask(['eval', `${now} ${text}`, '1', 'k']))
+  const reply = String(client.ask(['eval', `${now} ${text}`, `${keys.length}`, ...keys]))
   return Array.from(reply.matchAll(/:(-?\d+)/g), ([, digits]) => Number(digits))
 }
 
@@ -104,14 +104,19 @@ test('TTLs count from the stamp, and PEXPIREAT takes the time of a script as it 
   assert.is(client.say('exists k'), ':0')
 })
 
-test('at 40 ms ahead, the times restart from the agreed time, and no script is refused', () => {
+/** The time of a script that shares neither key nor connection with another, and so keeps its stamp. */
+function stampAt({ store }: LocalClient, ms = 0): number[] {
+  return run(Object.assign(new LocalClient(store), { nowMs: NOW_MS + ms }), 'return now()', [])
+}
+
+test('at 40 ms ahead, the stamps restart from the agreed time, and no script is refused', () => {
   const client = aheadBy(39_999)
-  assert.equal(times(4, () => run(client, 'return now()')).flat(), [39_999, 40_000, 0, 1])
+  assert.equal(times(4, () => stampAt(client)).flat(), [39_999, 40_000, 0, 1])
 })
 
-test('the times go on after a step back of less than 40 ms, and restart after a longer one', () => {
+test('the stamps go on after a step back of less than 40 ms, and restart after a longer one', () => {
   const client = aheadBy(0)
-  const at = (ms: number) => run(Object.assign(client, { nowMs: NOW_MS + ms }), 'return now()')
+  const at = (ms: number) => stampAt(client, ms)
   assert.equal([100, 61, 60, 60, 200].flatMap(at), [100_000, 100_001, 60_000, 60_001, 200_000])
 })
 
@@ -126,7 +131,7 @@ test('the reply to an old read does not restart the times, even if the agreed ti
 
 test('each member keeps to its own microseconds, also at a restart of the times', () => {
   for (let position = 0; position < 7; position++) {
-    const unique = new UniqueTimes()
+    const unique = new UniqueTimes({ localUs: 0 })
     unique.setPosition(position, 7)
     const all = times(12_000, () => unique.next(NOW_MS))
     assert.ok(all.every((us) => us % 7 === position && us >= 1000 * NOW_MS && us < 1000 * (NOW_MS + 40) + 7))

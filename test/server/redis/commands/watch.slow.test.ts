@@ -1,8 +1,18 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
+import { connect, serveClients } from '../../../../src/index.ts'
 import { type RedisServer, serveRedis } from '../../../../src/server/redis/index.ts'
+import {
+  Code,
+  getCommand,
+  item,
+  putCommand,
+  sequenceCommand,
+  WRITES_KEY,
+} from '../../../../src/store/encoding/commands.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
+import { rejects, throws } from '../../../support/throws.ts'
 import { Client } from '../compatibility/conversation.ts'
 
 const test = suite('WATCH')
@@ -72,8 +82,6 @@ test('EXEC replies as Redis does, whatever has happened to the watched key', asy
       const result = await (command.startsWith('> ') ? other.ask(command.slice(2)) : one.ask(command))
       assert.not.match(result, /^-/, `${command}: ${result}`)
     }
-    // A read brings this replica up to date.
-    await one.ask('get n')
     for (const command of ['multi', 'set done 1']) await one.ask(command)
     assert.is(await one.ask('exec'), reply, commands)
     await one.ask('select 0')
@@ -91,6 +99,28 @@ test('EXEC does nothing if the watched key has expired', async () => {
   await one.untilReply('exists n', /^:0$/)
   for (const command of ['get n', 'multi', 'set done 1']) await one.ask(command)
   assert.is(await one.ask('exec'), NOTHING)
+})
+
+test('no client can trim the recent writes, or choose the view of a transaction', async () => {
+  const replica = replicas.replica(0)
+  const http = await serveClients(replica, { host: '127.0.0.1', port: 0 })
+  const [remote, local] = await Promise.all([connect(`http://127.0.0.1:${http.port}`), connect(replica)])
+  const trim = item(Code.forgetWrites, WRITES_KEY, new Uint8Array(24).fill(1))
+  const guarded = (operation: Uint8Array) => sequenceCommand([operation], [{ key: 'n', absent: true }], 1)
+  try {
+    for (const command of [trim, sequenceCommand([trim]), guarded(putCommand('n', '1')), guarded(getCommand('n'))]) {
+      await rejects(replica.propose(command), 'bad_command')
+      await rejects(replica.query(command), 'bad_command')
+      throws(() => replica.readStale(command), 'bad_command')
+      for (const library of [remote, local]) await rejects(library.execute(command), 'bad_command')
+    }
+    const one = client(0)
+    for (const command of ['watch n', 'multi', 'set n 1']) await one.ask(command)
+    assert.is(await one.ask('exec'), DONE)
+  } finally {
+    await Promise.all([remote.close(), local.close()])
+    await http.close()
+  }
 })
 
 test('FLUSHALL of very many keys notifies watchers to start again', async () => {

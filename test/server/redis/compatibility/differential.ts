@@ -9,7 +9,7 @@ type Command = readonly string[]
 
 /** A difference between the store and Redis. */
 export interface Difference {
-  /** `reply`, `watch KEY`, or the command that inspected a key afterwards. */
+  /** `reply`, `watch KEY`, `watch in flight KEY`, or the command that inspected a key afterwards. */
   readonly what: string
   readonly ours: string
   readonly theirs: string
@@ -47,6 +47,8 @@ export class Differential {
   readonly #redisWatcher: RealRedis
   readonly #client: LocalClient
   readonly #watcher: LocalClient
+  /** Its `EXEC` is in flight while the command runs, so its local watch cannot help it. */
+  readonly #earlyWatcher: LocalClient
   readonly #version: RespVersion
 
   /** Call {@link reset} first. */
@@ -55,6 +57,8 @@ export class Differential {
     this.#redisWatcher = redis.anotherClient()
     this.#client = new LocalClient(store)
     this.#watcher = new LocalClient(store)
+    this.#earlyWatcher = new LocalClient(store)
+    for (const client of [this.#client, this.#watcher, this.#earlyWatcher]) client.hasInstances = true
     this.#version = version
   }
 
@@ -71,6 +75,8 @@ export class Differential {
    */
   async run(command: Command, watched: string, inMulti = false): Promise<Difference | null> {
     this.#watcher.ask(['watch', watched])
+    for (const first of [['watch', watched], ['multi']]) this.#earlyWatcher.ask(first)
+    const earlyExec = this.#earlyWatcher.send(['exec'])
     await this.#redisWatcher.ask([['watch', watched]])
     const [theirs] = (await this.#askRedis([command])) as [string]
     const ours = inMulti ? this.#askInMulti(command) : this.#ask(command)
@@ -80,22 +86,16 @@ export class Differential {
       this.#askRedis(inspections),
     ])
     this.#watcher.ask(['multi'])
-    const ourExec = this.#watcher.ask(['exec']).toString('latin1')
+    const execs = { watch: this.#watcher.ask(['exec']).toString('latin1'), 'watch in flight': earlyExec() }
     const pairs = [
       pairOf('reply', command, ours, theirs),
       ...inspections.map((one, at) => pairOf(one.join(' '), one, this.#ask(one), contents[at] as string)),
     ]
-    if (!this.#differsForWatch(command, watched, ours)) {
-      pairs.push(pairOf(`watch ${watched}`, ['exec'], ourExec, theirExec as string))
+    for (const [what, ourExec] of Object.entries(execs)) {
+      if (mayDifferForWatch(command, ours, ourExec)) continue
+      pairs.push(pairOf(`${what} ${watched}`, ['exec'], ourExec, theirExec as string))
     }
     return pairs.find((pair) => pair.ours !== pair.theirs) ?? null
-  }
-
-  /** See docs/redis-differences.md: in epaxos, `WATCH` follows whether the key has changed, and in Redis not. */
-  #differsForWatch([name]: Command, watched: string, reply: string): boolean {
-    if (name === 'bitfield') return /^(\$-1|_)\r$/m.test(reply)
-    if (name === 'hsetex' || name === 'msetex') return this.#ask(['type', watched]) === '+none\r\n'
-    return name === 'xsetid' || name === 'pfcount'
   }
 
   #inspect(key: string): Command[] {
@@ -123,6 +123,12 @@ export class Differential {
     this.#client.nowMs = (seconds as number) * 1000 + Math.floor((micros as number) / 1000)
     return results
   }
+}
+
+/** See docs/redis-differences.md: only epaxos aborts after two kinds of changes, and only Redis after one read. */
+function mayDifferForWatch([name]: Command, reply: string, ourExec: string): boolean {
+  if (ourExec !== '*-1\r\n') return name === 'pfcount'
+  return name === 'xsetid' || (name === 'bitfield' && /^(\$-1|_)\r$/m.test(reply))
 }
 
 function pairOf(what: string, [name = '']: Command, ours: string, theirs: string): Difference {

@@ -1,10 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Checkpointer } from '../../../../src/consensus/node/checkpoints/checkpointer.ts'
-import { rolloverOf } from '../../../../src/consensus/node/epochs/changes.ts'
 import { OUTAGE_SILENCE_MS } from '../../../../src/core/protocol/timing.ts'
 import { Failure, type RedisCommand, type Reply } from '../../../simulator/applications/redis-client.ts'
 import { memberAddress } from '../../../support/clusters/members.ts'
+import { keepLinksOpen, rollOver } from '../../../support/sites/epochs.ts'
 import { CLOSED } from '../../../support/sites/site-connection.ts'
 import { FIVE_SITES_MS, ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
 
@@ -26,17 +25,6 @@ const OTHER_COMMANDS: readonly RedisCommand[] = [
   ['blpop', 'empty', '0.01'],
   ['ping'],
 ]
-
-const rollOver = ({ runner }: Site) => runner.member.epochEnd.propose(rolloverOf(runner.node.members, runner.cluster))
-
-/** Unlike TCP, a simulated link that closes loses the commits in flight, so that a member needs a checkpoint. */
-function keepLinksOpen({ sites, sleep }: Sites, ms: number): void {
-  for (const { runner } of sites) {
-    const checkpointer = runner.member.checkpointer as Checkpointer
-    const end = checkpointer.end.bind(checkpointer)
-    checkpointer.end = () => sleep(ms).then(end)
-  }
-}
 
 /** Checks that no command fails during the change, and that overlapping writes are each applied once, in order. */
 async function assertServes(site: Site, { sleep }: Sites): Promise<void> {

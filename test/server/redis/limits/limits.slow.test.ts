@@ -235,7 +235,7 @@ test('FLUSHDB deletes the keys of one database, however many others have', async
   assert.equal([await one.ask('dbsize'), await one.ask('flushall')], [':10000', '+OK'])
 })
 
-test('the steps of SCAN and FLUSHDB take fewer keys if those are long', async () => {
+test('the steps of SCAN take fewer keys if those are long', async () => {
   const one = client()
   await one.ask('select 1')
   for (let from = 0; from < 15_000; from += 5000) {
@@ -253,8 +253,9 @@ test('the steps of SCAN and FLUSHDB take fewer keys if those are long', async ()
   assert.ok(plain >= 125 && plain < 135 && matching >= 32 && matching < 42, `${plain} and ${matching} keys`)
 })
 
-test('FLUSHDB is not one command if the keys are few but long', () => {
+test('below format 17, FLUSHDB is not one command if the keys are few but long', () => {
   const machine = new KeyValueMachine()
+  machine.versioning.useVersion({ format: 16, machine: 0 })
   const run = (bytes: Uint8Array) => {
     const result = new ResultBuffer()
     result.begin()

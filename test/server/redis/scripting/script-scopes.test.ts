@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
+import { KEYLESS } from '../../../../src/core/engine/footprint.ts'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { itemsOf } from '../../../../src/store/commands/operations.ts'
 import { Code } from '../../../../src/store/encoding/commands.ts'
@@ -22,7 +23,7 @@ class RecordingStore extends KeyValueStore {
     const item = [...itemsOf(bytes, start, end)].findLast(({ code }) => code === Code.script)
     if (item !== undefined) {
       const { isWide, namespaces } = readScript(bytes, item.keyEnd, item.end) as SentScript
-      this.attempts.push(isWide ? 'everything' : namespaces)
+      this.attempts.push(isWide ? 'everything' : namespaces.filter(({ hi }) => hi !== KEYLESS))
     }
     super.apply(bytes, start, end, result)
   }

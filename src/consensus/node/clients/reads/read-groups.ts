@@ -58,6 +58,8 @@ export interface ReadGroup {
   partial: boolean
   /** The executed prefix before the probe was sent, if the reads must take effect in their order; otherwise null. */
   orderedSince: Vector | null
+  /** Whether it may see keys that have expired, as a stale read or a read up to a token may. */
+  mayLag: boolean
   /** The reservation for its results, if they were too large for what was left of the memory budget. */
   room: Room | null
 }
@@ -151,6 +153,7 @@ export class ReadQueue {
       open: true,
       partial: false,
       orderedSince: null,
+      mayLag: true,
       room: null,
     }
     this.groups.add(group)

@@ -58,6 +58,8 @@ interface ReadsOptions
     PartOptions,
     'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'requestTimeoutMs'
   > {
+  /** See `Expiries.diverts`. */
+  readonly diverts?: (group: ReadGroup) => boolean
   readonly core: Pick<CoreHandle, 'read' | 'readUpTo' | 'countUnwritten' | 'unexecutedWriters'> & {
     readonly executed: Pick<ExecutedView, 'vector'>
     readonly peers: Pick<CoreHandle['peers'], 'floorMs'>
@@ -203,6 +205,7 @@ export class Reads implements TurnPart {
     // On a LAN, no other group of the client is in flight, so a single read is always in order.
     if (isOrdered && (count > 1 || peers.floorMs > 0)) group.orderedSince = executed.vector
     group.ends = this.#ends
+    group.mayLag = upTo !== null
     for (let i = 0; i < count; i++) {
       const lo = this.#lanes[2 * i] as number
       const hi = this.#lanes[2 * i + 1] as number
@@ -344,6 +347,10 @@ export class Reads implements TurnPart {
       const group = this.#ready[this.#next++] as ReadGroup
       if (group.open && group.requester.account?.isClosed === true) this.#refuse(group, GONE.code, GONE.message)
       if (!group.open || group.room?.isWaiting === true) continue
+      if (!group.mayLag && this.#options.diverts?.(group) === true) {
+        this.#close(group)
+        continue
+      }
       const { bytes, reads, ends, respond } = group
       const count = ends === null ? this.#countInOrder(group) : this.#countAtomic(group, ends)
       const results = this.#applied.apply(group, ends === null ? reads : null, count)

@@ -13,11 +13,13 @@ import { AppliedReads, awaitRoom, GONE, isOneGroup, MAX_OPEN_READS, type ReadGro
 
 const REENTERED = 'invalid stale read: must not be called by a state machine or a logger, which run inside a replica'
 
-type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room'>
+type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'mayLag'>
 
 interface StaleReadsOptions extends PartOptions {
   /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
   readonly budget: Budget
+  /** See `Expiries.diverts`. */
+  readonly diverts: (group: ReadGroup) => boolean
 }
 
 /**
@@ -45,15 +47,18 @@ export class StaleReads implements TurnPart {
   /**
    * Serves a group of commands from the current state, immediately if the budget of the turn allows. An empty group is
    * a health check: it asks whether the replica is ready.
+   *
+   * @param mayLag false if the caller has found none of its keys due, and that must still hold after a wait
    */
-  submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER): void {
-    const { budget, arm } = this.#options
+  submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER, mayLag = true): void {
+    const { budget, arm, clock } = this.#options
     // The time since the last turn with stale reads was not spent on them.
     if (!this.hasWork && !budget.spent) budget.renew()
     this.hasWork = true
-    if (this.#waiting.groups.size === 0 && !budget.spent) return this.#serve({ bytes, respond, requester, room: null })
+    if (this.#waiting.groups.size === 0 && !budget.spent)
+      return this.#serve({ bytes, respond, requester, room: null, mayLag })
     try {
-      this.#waiting.add(bytes, 0, respond, requester)
+      this.#waiting.add(bytes, clock.now(), respond, requester).mayLag = mayLag
       arm()
     } catch (error) {
       respond(refusalBy(error))
@@ -62,17 +67,17 @@ export class StaleReads implements TurnPart {
 
   /** Starts a new turn: serves waiting groups until the budget is spent. */
   run(): void {
-    const { budget, arm } = this.#options
+    const { budget, arm, diverts } = this.#options
     budget.renew()
     while (this.#granted.length > 0 && !budget.spent) {
       const group = this.#granted.shift() as ReadGroup
       this.#large.close(group)
-      this.#serve(group)
+      if (group.mayLag || !diverts(group)) this.#serve(group)
     }
     for (const group of this.#waiting.groups) {
       if (budget.spent) break
       this.#waiting.close(group)
-      this.#serve(group)
+      if (group.mayLag || !diverts(group)) this.#serve(group)
     }
     this.hasWork = this.#waiting.groups.size + this.#granted.length > 0
     if (this.hasWork) arm()
@@ -97,8 +102,9 @@ export class StaleReads implements TurnPart {
   }
 
   /** Throws an `EpaxosError` with code `busy` if too many groups wait. */
-  #awaitRoom({ bytes, respond, requester }: StaleRead): void {
-    const group = this.#large.add(bytes, 0, respond, requester)
+  #awaitRoom({ bytes, respond, requester, mayLag }: StaleRead): void {
+    const group = this.#large.add(bytes, this.#options.clock.now(), respond, requester)
+    group.mayLag = mayLag
     awaitRoom(group, this.#options.memoryBudget, () => {
       this.#granted.push(group)
       this.hasWork = true

@@ -1,11 +1,15 @@
 import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import type { CoreStatus } from '../../../../core/protocol/handle.ts'
 import type { Clock } from '../../../base/clock.ts'
+import type { ExpiryCheck } from '../../../execution/allowance.ts'
+import { checkFor, seesDue } from '../../../execution/expiry-check.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { encodeGroup, MAX_GROUP_BYTES, MAX_GROUP_COMMANDS } from '../../../execution/groups.ts'
-import type { MachineExpiries, StateMachine } from '../../../execution/machine.ts'
+import type { ExpiryChecks, MachineExpiries, StateMachine } from '../../../execution/machine.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
+import { refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import { probedLate, type ReadGroup } from '../reads/read-groups.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
 
@@ -27,6 +31,9 @@ const ROUND_BYTES = MAX_GROUP_BYTES / 4
 /** The limit for the expiries before a client's group. Both share a batch, with their headers and an allowance. */
 const MAX_BEFORE_BYTES = MAX_GROUP_BYTES - 1024
 
+/** The expiries of all keys of a shorter group fit before it, because a key takes at least 3 bytes of a command. */
+const MAX_BLIND_BYTES = Math.min(3 * MAX_GROUP_COMMANDS, MAX_BEFORE_BYTES / 6)
+
 /** The refusals of a round that pass by themselves. After any other, the same keys would be refused for ever. */
 const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
 
@@ -41,6 +48,18 @@ const REST = 0.8
 
 /** The interval between checks while the due keys belong to other members. */
 const CHECK_MS = 10
+
+/**
+ * An expiry that another member has proposed advances the time of this one by at most this much. Together with the
+ * error of the agreed time, that stays within the 200 ms by which a key may expire early.
+ */
+const MAX_LEAD_MS = 120
+
+/** The most by which rounds follow the expiry time: see `Expiries.#roundDelayMs`. */
+const MAX_ROUND_DELAY_MS = 400
+
+/** After so many failures in a row, a group is not checked for shared expiry times: deletions fail that check too. */
+const MAX_FAILED_CHECKS = 4
 
 /** The expiries of a state machine without TTLs. */
 export const NO_EXPIRIES: MachineExpiries = {
@@ -77,6 +96,8 @@ export class Expiries implements TurnPart {
   lastKnown: KnownTime | null = null
   readonly #options: ExpiriesOptions
   readonly #group = new GroupReader()
+  /** The time up to which the last call of {@link before} has expired keys; null if no key had a TTL. */
+  #beforeMs: number | null = null
   /** The earliest time of the next check. */
   #nextCheckMs = 0
   /** Whether anything was due at the last check. */
@@ -97,18 +118,32 @@ export class Expiries implements TurnPart {
     return this.#options.machine.timestamps?.expiries ?? NO_EXPIRIES
   }
 
+  /**
+   * A round expires only some of the keys that share an expiry time, and no check covers those that a script does
+   * not name. So it waits for the commands that were stamped before that time. Later ones expire their own keys.
+   */
+  get #roundDelayMs(): number {
+    return this.#expiries.checks
+      ? Math.min(Math.ceil(this.#options.core.peers.farthestMs) + FAR_MS, MAX_ROUND_DELAY_MS)
+      : 0
+  }
+
   get dueMs(): number {
     const { time, clock } = this.#options
     const { nextMs } = this.#expiries
     const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
-    return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
+    if (timeMs === null) return Number.POSITIVE_INFINITY
+    return Math.max(clock.now() + nextMs + this.#roundDelayMs - timeMs, this.#nextCheckMs, 1)
   }
 
   turned(nowMs: number): void {
     const { time, notReady } = this.#options
     const expiries = this.#expiries
-    if (this.#isRunning || expiries.nextMs === Number.POSITIVE_INFINITY || nowMs < this.#nextCheckMs) return
-    const passedMs = time.passed()
+    if (expiries.nextMs === Number.POSITIVE_INFINITY) return
+    const localMs = time.passed()
+    if (expiries.checks) expiries.checks.times.localMs = localMs
+    if (this.#isRunning || nowMs < this.#nextCheckMs) return
+    const passedMs = localMs - this.#roundDelayMs
     const isDue = expiries.nextMs <= passedMs
     // Nothing was due until now, so the grace period of each member starts here.
     if (isDue && !this.#isDue) this.#endedMs.fill(nowMs)
@@ -182,9 +217,62 @@ export class Expiries implements TurnPart {
    * if the group is malformed. Throws an `EpaxosError` with code `busy` if they do not fit, until rounds remove some.
    *
    * @param isRepeated the group is resent, or comes from the previous epoch
+   * @param isBlind commands that have not executed here may have made its keys due, so each key gets an expiry
    */
-  before(group: Uint8Array, isRepeated = false): Uint8Array | null {
-    return this.#expiries.nextMs === Number.POSITIVE_INFINITY ? null : this.#due(group, this.#passedMs(isRepeated))
+  before(group: Uint8Array, isRepeated = false, isBlind = false): Uint8Array | null {
+    this.#beforeMs = null
+    if (!isBlind && this.#expiries.nextMs === Number.POSITIVE_INFINITY) return null
+    const passedMs = this.#withExpired(this.#passedMs(isRepeated))
+    this.#beforeMs = passedMs
+    const mayExpireAll = isBlind && passedMs > 0 && group.length < MAX_BLIND_BYTES
+    return this.#due(group, passedMs, mayExpireAll ? this.#expiries.checks : null)
+  }
+
+  /**
+   * Returns the check for the valid group that was passed to {@link before} last; null if the time is unknown.
+   *
+   * @param failures how many checks of its stream have just failed
+   */
+  checkFor(group: Uint8Array, failures: number): ExpiryCheck | null {
+    const { nextMs, checks } = this.#expiries
+    const passedMs = Math.floor(this.#beforeMs ?? this.#options.time.passed())
+    if (passedMs < 0) return null
+    const untilMs = passedMs + this.#options.requestTimeoutMs
+    if (nextMs > untilMs || failures >= MAX_FAILED_CHECKS) return { passedMs, spanMs: 0, count: 0 }
+    return checkFor(checks as ExpiryChecks, group, passedMs, untilMs)
+  }
+
+  /**
+   * Proposes a group of reads that has waited, if it would now see a key that was due when it arrived, or whose expiry
+   * time has taken effect for other keys. Returns whether it has taken the group over.
+   */
+  diverts({ bytes, sinceMs, respond, requester }: ReadGroup): boolean {
+    const { nextMs, checks } = this.#expiries
+    if (nextMs === Number.POSITIVE_INFINITY || !checks) return false
+    const { time, clock, proposals, requestTimeoutMs, arm } = this.#options
+    const [passedMs, nowMs] = [time.passed(), clock.now()]
+    const expiredMs = Math.min(checks.times.expiredUntilMs, this.#withExpired(passedMs))
+    const timeMs = Math.max(Math.floor(passedMs - (nowMs - sinceMs)), expiredMs)
+    if (nextMs > timeMs || !seesDue(checks, bytes, 0, timeMs)) return false
+    try {
+      proposals.submit(bytes, nowMs, probedLate(respond), requester, sinceMs + requestTimeoutMs)
+      arm()
+    } catch (error) {
+      respond(refusalBy(error))
+    }
+    return true
+  }
+
+  /** The time for the stamps of commands: the agreed time, or null. It is not behind the expiries that they get. */
+  stampTime(): number | null {
+    const timeMs = this.#options.time.now()
+    return timeMs === null ? null : this.#withExpired(timeMs)
+  }
+
+  /** Advances a time to that of the latest expiry, so that keys with one expiry time are gone together. */
+  #withExpired(timeMs: number): number {
+    const expiredMs = this.#expiries.checks?.times.expiredUntilMs ?? 0
+    return expiredMs > timeMs && expiredMs <= timeMs + MAX_LEAD_MS ? expiredMs : timeMs
   }
 
   /**
@@ -194,12 +282,13 @@ export class Expiries implements TurnPart {
    */
   mayBeDue(group: Uint8Array, assumedMs = Number.MAX_SAFE_INTEGER): boolean {
     if (this.#expiries.nextMs === Number.POSITIVE_INFINITY) return false
-    return this.#due(group, this.#options.time.now() ?? assumedMs) !== null
+    return this.#due(group, this.#withExpired(this.#options.time.now() ?? assumedMs)) !== null
   }
 
-  #due(group: Uint8Array, passedMs: number): Uint8Array | null {
+  /** @param blind builds an expiry for each key, whether or not it is due here */
+  #due(group: Uint8Array, passedMs: number, blind?: ExpiryChecks | null): Uint8Array | null {
     const expiries = this.#expiries
-    if (expiries.nextMs > passedMs) return null
+    if (!blind && expiries.nextMs > passedMs) return null
     const commands: Uint8Array[] = []
     const reader = this.#group
     try {
@@ -210,7 +299,9 @@ export class Expiries implements TurnPart {
     }
     try {
       for (let bytes = 0; reader.next(); ) {
-        for (const command of expiries.before(group, reader.commandStart, reader.commandEnd, passedMs)) {
+        const { commandStart: start, commandEnd: end } = reader
+        for (const command of blind?.beforeAny(group, start, end, passedMs) ??
+          expiries.before(group, start, end, passedMs)) {
           bytes += 4 + command.length
           if (commands.push(command) > MAX_GROUP_COMMANDS || bytes > MAX_BEFORE_BYTES)
             throw new EpaxosError(ErrorCode.busy, 'too many keys of the request have just expired; retry shortly')

@@ -3,7 +3,7 @@ import type { ChunkWriter } from '../../../../core/base/chunks.ts'
 import { Slab } from '../../../../core/base/slab.ts'
 import { ExecutedSet } from '../../../../core/protocol/executed.ts'
 import type { ExecutedView } from '../../../../core/protocol/handle.ts'
-import type { Watchable } from '../../../execution/machine.ts'
+import type { ChangeGap, Watchable } from '../../../execution/machine.ts'
 import { CHANGE_HEADER_BYTES, ChangeType, writeChangeHeader } from '../../../execution/watch.ts'
 
 /** The memory overhead per instance, in addition to its changes. */
@@ -15,6 +15,7 @@ const BLOCK_BYTES = 200
 const MAX_BLOCK_BYTES = 7 << 20
 
 const NOTHING = new Uint8Array(0)
+const NO_GAPS: readonly ChangeGap[] = []
 
 /** The changes that an executed instance made, in order. */
 export interface Block {
@@ -22,6 +23,7 @@ export interface Block {
   readonly slot: number
   /** The changes, encoded as in a watch response (execution/watch.ts). */
   readonly changes: Uint8Array
+  readonly gaps: readonly ChangeGap[]
 }
 
 /** The blocks of one epoch. Rows and slots have a meaning only within it. */
@@ -52,6 +54,7 @@ export class ChangeLog {
   /** The changes of the instance that is executing. */
   #open = new Uint8Array(1 << 12)
   #openBytes = 0
+  #openGaps = NO_GAPS
   #isLost = false
 
   readonly #limitBytes: number
@@ -103,18 +106,24 @@ export class ChangeLog {
     this.#openBytes = at + size
   }
 
+  /** Records that the executing instance has changed keys without reporting them. */
+  addGap(gap: ChangeGap): void {
+    this.#openGaps = [...this.#openGaps.filter(({ name }) => latin1(name) !== latin1(gap.name)), gap]
+  }
+
   /** Whether the executing instance may have changed a key with the prefix. */
   isChanging(prefix: Uint8Array): boolean {
     for (let at = 0; at < this.#openBytes; at = endOf(this.#open, at))
       if (hasPrefix(this.#open, at, prefix)) return true
-    return this.#isLost
+    return this.#isLost || this.#openGaps.length > 0
   }
 
   /** Closes the block of an executed instance. Returns false if it had too many changes: the log then has a gap. */
   executed(row: number, slot: number): boolean {
     const changes = this.#openBytes === 0 ? NOTHING : this.#slab.copy(this.#open.subarray(0, this.#openBytes))
     this.#openBytes = 0
-    this.#blocks.push({ row, slot, changes })
+    this.#blocks.push({ row, slot, changes, gaps: this.#openGaps })
+    this.#openGaps = NO_GAPS
     this.end++
     this.#bytes += BLOCK_BYTES + changes.length
     if (this.#bytes > this.#limitBytes) this.#evict()

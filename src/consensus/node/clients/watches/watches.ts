@@ -6,7 +6,7 @@ import { contains, type Executed, has, type SlotRange, united } from '../../../.
 import type { CoreStatus } from '../../../../core/protocol/handle.ts'
 import { decodeWatchToken, encodeWatchToken, LONG_KEY_MARK, type WatchPosition } from '../../../codec/token.ts'
 import type { Executor } from '../../../execution/executor.ts'
-import type { ChangeListener, Watchable } from '../../../execution/machine.ts'
+import type { ChangeGap, ChangeListener, Watchable } from '../../../execution/machine.ts'
 import { ResultWriter, Status } from '../../../execution/results.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
 import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execution/watch.ts'
@@ -60,6 +60,8 @@ interface Cursor extends WatchPosition {
 export interface WatchRequest {
   readonly prefix: Uint8Array
   readonly token: string
+  /** See `encodeWatch`. */
+  readonly skipsGaps: boolean
   readonly respond: Respond
   readonly sinceMs: number
   /** It is null until the token was looked up in the log, and out of date while the request is asleep. */
@@ -139,7 +141,7 @@ export class Watches implements TurnPart {
   /** Accepts a watch request; `respond` is called exactly once. Throws an `EpaxosError` if the request is refused. */
   submit(group: Uint8Array, respond: Respond): void {
     const { clock, arm } = this.#options
-    const { prefix, token } = decodeWatch(group)
+    const { prefix, token, skipsGaps } = decodeWatch(group)
     const [position = ''] = token.split(LONG_KEY_MARK, 1)
     if (position.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
     if (this.#waiting.size >= MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
@@ -149,7 +151,7 @@ export class Watches implements TurnPart {
     this.keep()
     const nowMs = clock.now()
     this.#lastAskedMs = nowMs
-    const waiting = { prefix, token, respond, sinceMs: nowMs, cursor: null, lacksRoom: false }
+    const waiting = { prefix, token, skipsGaps, respond, sinceMs: nowMs, cursor: null, lacksRoom: false }
     this.#waiting.add(waiting)
     this.#awake.add(waiting)
     this.dueMs = nowMs
@@ -310,7 +312,7 @@ export class Watches implements TurnPart {
     return waiting
   }
 
-  readonly #listener: ChangeListener = (bytes, start, end, value, from = 0, to = value?.length ?? 0, hasExpired) => {
+  readonly #onChange: ChangeListener = (bytes, start, end, value, from = 0, to = value?.length ?? 0, hasExpired) => {
     this.#others?.(bytes, start, end, value, from, to, hasExpired)
     // A report from plain JavaScript may be incomplete. Watchers then get the current keys, instead of a wrong change.
     if (isRange(bytes, start, end) && (value === null || isRange(value, from, to))) {
@@ -318,6 +320,14 @@ export class Watches implements TurnPart {
       if (this.#waiting.size > this.#awake.size) this.#asleep.match(bytes, start, end, this.#wake)
     } else this.#keys.changed = this.#others
   }
+
+  readonly #listener: ChangeListener = Object.assign(this.#onChange, {
+    onGap: (gap: ChangeGap) => {
+      this.#others?.onGap?.(gap)
+      this.#log?.addGap(gap)
+      for (const waiting of this.#waiting) if (gap.affects(waiting.prefix)) this.#wake(waiting)
+    },
+  })
 
   #begin(): void {
     const { random, logBytes = LOG_BYTES } = this.#options
@@ -395,7 +405,7 @@ export class Watches implements TurnPart {
     if (!this.#isIn(waiting.cursor, log)) waiting.cursor = this.#allKeys(waiting.cursor, log)
     try {
       // Output that is already buffered is sent first.
-      if (this.#out.length === 0) waiting.cursor = this.#readOn(prefix, waiting.cursor, log)
+      if (this.#out.length === 0) waiting.cursor = this.#readOn(waiting, waiting.cursor, log)
       if (waiting.cursor.after !== null) waiting.cursor = this.#readKeys(prefix, waiting.cursor, log, endMs)
     } catch (cause) {
       if (cause instanceof ProtocolError) throw cause
@@ -414,7 +424,8 @@ export class Watches implements TurnPart {
   }
 
   /** Reads the log from a cursor, and returns the new cursor. At the end of the log, that is in the current epoch. */
-  #readOn(prefix: Uint8Array, cursor: Cursor, log: ChangeLog, left = SCAN_BYTES): Cursor {
+  #readOn(request: WatchRequest, cursor: Cursor, log: ChangeLog, left = SCAN_BYTES): Cursor {
+    const { prefix, skipsGaps } = request
     const { seen } = cursor
     const { next } = cursor.span
     if (cursor.position === log.end && next === null) return cursor
@@ -422,15 +433,20 @@ export class Watches implements TurnPart {
     const read: SlotRange[] = []
     let { position } = cursor
     for (; position < end && left > 0 && this.#out.length < RESPONSE_BYTES; position++) {
-      const { row, slot, changes } = log.at(position)
+      const { row, slot, changes, gaps } = log.at(position)
       left -= BLOCK_WORK + changes.length
       // The client has seen this instance on another replica.
       if (has(seen, row, slot)) continue
+      for (const gap of gaps) {
+        if (!gap.affects(prefix)) continue
+        if (!skipsGaps) return this.#allKeys(cursor, log)
+        this.#writeChange(ChangeType.compacted, gap.name, NOTHING)
+      }
       read.push({ row, first: slot, count: 1 })
       copyChanges(changes, prefix, this.#out, this.#keys)
     }
     if (position === next?.start)
-      return this.#readOn(prefix, { ...cursor, position, span: next, seen: next.evicted.runs }, log, left)
+      return this.#readOn(request, { ...cursor, position, span: next, seen: next.evicted.runs }, log, left)
     if (position < log.end) this.#reschedule()
     const now = this.#executedAt(log)
     const isAll = position === log.end && contains(now, seen)
@@ -445,7 +461,7 @@ export class Watches implements TurnPart {
     const { executor, clock } = this.#options
     const isNow = cursor.position === log.end && contains(this.#executedAt(log), cursor.seen)
     if (!isNow || executor.unfinished !== null || this.#out.length >= RESPONSE_BYTES) return cursor
-    for (const _ of this.#keys.order() ?? []) {
+    for (const _ of this.#keys.order(prefix) ?? []) {
       if (clock.now() < endMs) continue
       this.#reschedule()
       return cursor

@@ -1,6 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import { EVERYTHING } from '../../../../core/engine/footprint.ts'
-import type { GroupReports, StreamPlace } from '../../../execution/allowance.ts'
+import type { Batch } from '../../../../core/protocol/messages.ts'
+import type { ExpiryCheck, GroupReports, StreamPlace } from '../../../execution/allowance.ts'
 import { UNLIMITED } from '../../../execution/batch-execution.ts'
 import { withoutAllowance } from '../../../execution/group-allowance.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
@@ -16,7 +17,7 @@ import { MemoryBudget } from '../../flow/memory-budget.ts'
 import type { BatchQueue, QueuedBatch } from './batches/batch-queue.ts'
 import { OWN_BATCH_BYTES } from './batches/large-writes.ts'
 import { AttemptAllowances } from './groups/allowances.ts'
-import { Entry } from './groups/entry.ts'
+import { Entry, type OpenStream } from './groups/entry.ts'
 import type { GrowthGrants } from './groups/memory-limit.ts'
 import type { Remainder } from './groups/remainder.ts'
 import { Resends, type ResendsOptions } from './groups/resends.ts'
@@ -42,6 +43,10 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
   readonly workCredit?: WorkCredit
   readonly grants?: GrowthGrants
   readonly memoryBudget?: MemoryBudget
+  /** See `Expiries.checkFor`. */
+  readonly checkFor?: (group: Uint8Array, failures: number) => ExpiryCheck | null
+  /** See `Departures`. By default no turn is skipped. */
+  readonly departures?: { takeTurn(): boolean }
 }
 
 /**
@@ -130,16 +135,19 @@ export class Proposals implements TurnPart {
     if (key !== null) this.responses.joinable.set(key, entry)
     if (isDue || prepared.kind !== GroupKind.commands) this.#queue.add(entry, prepared, group.length, null)
     else if (place === undefined || this.#resends.admit(entry, place, prepared, group.length)) {
-      this.#queue.add(entry, prepared, group.length, this.allowances.of(entry, prepared, group.length))
+      const check = prepared.seesEntries ? this.#options.checkFor?.(group, 0) : null
+      this.#queue.add(entry, prepared, group.length, this.allowances.of(entry, prepared, group.length, check))
     } else this.#resends.hold(entry, this.#queue.withdraw(group.length))
     if (hasOwnBatch) this.#queue.close()
   }
 
   /** See `ResendsOptions.attempt`. The group was admitted before, so it is not refused for overload. */
   #attempt(entry: Entry, group: Uint8Array): boolean {
-    const prepared = this.#queue.prepare(group, this.#options.clock.now(), true)
+    const { isBlind, failedChecks } = entry.stream as OpenStream
+    const prepared = this.#queue.prepare(group, this.#options.clock.now(), true, isBlind)
     this.#check(prepared, group.length, false, entry.place)
-    const allowance = this.allowances.of(entry, prepared, group.length)
+    const check = prepared.seesEntries ? this.#options.checkFor?.(group, failedChecks) : null
+    const allowance = this.allowances.of(entry, prepared, group.length, check)
     if (allowance === null) this.#queue.drop()
     else this.#queue.add(entry, prepared, group.length, allowance)
     return allowance !== null
@@ -160,7 +168,7 @@ export class Proposals implements TurnPart {
    * executed here, so has everything before it. The other kind only shows that this replica can write.
    */
   submitEmpty(interferes: typeof EVERYTHING | 0, respond: Respond): void {
-    this.#alone(interferes, new Uint8Array(0), respond, false)
+    this.#alone({ footprint: Uint32Array.of(interferes), commands: new Uint8Array(0) }, respond, false)
   }
 
   /**
@@ -168,15 +176,20 @@ export class Proposals implements TurnPart {
    * executed the same commands before it.
    */
   submitAlone(commands: Uint8Array, respond: Respond): void {
-    this.#alone(EVERYTHING, commands, respond, true)
+    this.#alone({ footprint: Uint32Array.of(EVERYTHING), commands }, respond, true)
+  }
+
+  /** Proposes a command of the state machine's own ahead of the queue, whatever the limits on writes. */
+  submitOwn(batch: Batch, respond: Respond): void {
+    this.#alone(batch, respond, true)
   }
 
   /** Queues an internal command, and schedules a turn. */
-  #alone(footprint: number, commands: Uint8Array, respond: Respond, isFirst: boolean): void {
+  #alone(batch: Batch, respond: Respond, isFirst: boolean): void {
     const { clock, requestTimeoutMs, arm } = this.#options
     arm()
     const entry = new Entry([respond], null, clock.now() + requestTimeoutMs, REPLICA_ITSELF)
-    this.#queue.addAlone({ footprint: Uint32Array.of(footprint), commands }, entry, isFirst)
+    this.#queue.addAlone(batch, entry, isFirst)
   }
 
   get hasWork(): boolean {
@@ -188,7 +201,7 @@ export class Proposals implements TurnPart {
   }
 
   turn(nowMs: number): void {
-    if (!this.#options.core.bootstrapped) return
+    if (!this.#options.core.bootstrapped || this.#options.departures?.takeTurn() === false) return
     if (this.#resends.hasWork) this.#resends.turn()
     this.proposer.turn(nowMs)
   }

@@ -143,7 +143,7 @@ export class Proposer {
     for (const entry of whole.entries) if (!kept.has(entry)) this.#listener.lost(entry, WITHDRAWN)
   }
 
-  /** Called in an outage. Whatever has not reached a quorum becomes a no-op, and leaves again only if it is awaited. */
+  /** Makes a no-op of whatever has not reached a quorum. It leaves again only if it is awaited. */
   withdraw(): void {
     for (const slot of this.#running.keys()) this.#options.core.withdraw(slot)
     this.held.dropCopies()

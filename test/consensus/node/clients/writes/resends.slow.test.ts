@@ -128,7 +128,7 @@ test('a write that needs more growth is resent once, and the client gets the res
   assert.equal(proposer.drain(), ['applied applied exceeded:memory'])
   assert.equal(proposer.applied, ['a', 'b'])
   assert.is(proposer.instances, 2)
-  assert.equal(proposer.proposals.load.resends, { work: 0, reply: 0, growth: 1, order: 0 })
+  assert.equal(proposer.proposals.load.resends, { work: 0, reply: 0, growth: 1, order: 0, expiry: 0 })
 })
 
 test('large reads that fail their trial are resent one at a time', () => {

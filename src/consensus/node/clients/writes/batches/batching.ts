@@ -4,7 +4,7 @@ import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { GroupAllowance } from '../../../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../../../execution/batch-execution.ts'
 import { chainKey } from '../../../../execution/chains.ts'
-import { appendAllowance, MAX_ALLOWANCE_BYTES } from '../../../../execution/group-allowance.ts'
+import { appendAllowance, CHECK_BYTES, MAX_ALLOWANCE_BYTES } from '../../../../execution/group-allowance.ts'
 import { assignSessionName, GROUP_KIND_AT, GroupKind, type NameParts } from '../../../../execution/groups.ts'
 import { type PreparedGroup, prepareGroup, writeSessionKey } from '../../../../execution/prepare-group.ts'
 import { MAX_INSTANCE_RESULT_BYTES } from '../../../../execution/results.ts'
@@ -59,8 +59,9 @@ export class BatchBuilder {
    */
   prepare(group: Uint8Array, isStamped = false): PreparedGroup {
     const end = this.length + group.length
-    if (end + MAX_ALLOWANCE_BYTES > this.#commands.length) {
-      const larger = new Uint8Array(Math.max(end + MAX_ALLOWANCE_BYTES, 2 * this.#commands.length))
+    const needed = end + MAX_ALLOWANCE_BYTES + CHECK_BYTES
+    if (needed > this.#commands.length) {
+      const larger = new Uint8Array(Math.max(needed, 2 * this.#commands.length))
       larger.set(this.#commands.subarray(0, this.length))
       this.#commands = larger
     }

@@ -8,7 +8,7 @@ import type { QueuedBatch } from './batch-queue.ts'
 export const WITHDRAWN = {
   outcome: 'refused',
   code: ErrorCode.busy,
-  message: 'the request was withdrawn, because no client was waiting for it',
+  message: 'the request was withdrawn, because its client had timed out or ended its input',
 } as const
 
 /** Returns the batch without the groups that no client awaits any more; the same object if there are none. */
@@ -28,6 +28,6 @@ export function awaitedPart(queued: QueuedBatch): QueuedBatch {
   return { ...queued, entries, batch: { footprint, commands: new Uint8Array(Buffer.concat(groups)) } }
 }
 
-function isAbandoned({ waiters, requester }: Entry): boolean {
-  return waiters.length === 0 && requester.origin !== 'replica'
+function isAbandoned(entry: Entry): boolean {
+  return entry.isAbandoned && entry.requester.origin !== 'replica'
 }

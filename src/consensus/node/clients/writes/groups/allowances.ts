@@ -1,4 +1,4 @@
-import type { GroupAllowance, Halt } from '../../../../execution/allowance.ts'
+import type { ExpiryCheck, GroupAllowance, Halt } from '../../../../execution/allowance.ts'
 import { ReusedAllowance } from '../../../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import type { MaxAllowances } from '../../../base/max-allowances.ts'
@@ -45,7 +45,7 @@ export class AttemptAllowances {
    * Returns the allowance for the next attempt of an entry, which has this size. Returns null if the attempt must wait
    * for room, which a first one never does.
    */
-  of(entry: Entry, group: PreparedGroup, bytes: number): GroupAllowance | null {
+  of(entry: Entry, group: PreparedGroup, bytes: number, check: ExpiryCheck | null = null): GroupAllowance | null {
     const { count, writeCommands } = group
     const { requester, remainder, stream } = entry
     if (remainder?.lacksReplyRoom === true && entry.room === null) {
@@ -73,6 +73,7 @@ export class AttemptAllowances {
     allowance.room = entry.grant?.room ?? Number.POSITIVE_INFINITY
     allowance.hasMoveRoom = entry.grant?.hasMoveRoom === true
     allowance.stream = entry.place
+    allowance.check = check
     return allowance
   }
 

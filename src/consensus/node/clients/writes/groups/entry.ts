@@ -65,6 +65,11 @@ export class Entry {
     return this.key !== null || (this.waiters.length > 0 && this.requester.account?.isClosed !== true)
   }
 
+  /** Whether no client awaits the group any more, so that no further attempt may leave (outages.md). */
+  get isAbandoned(): boolean {
+    return this.waiters.length === 0 || this.requester.account?.hasLeft === true
+  }
+
   /** The place of the next attempt. */
   get place(): StreamPlace | undefined {
     if (this.stream === null || this.stream.name === null) return undefined
@@ -113,6 +118,10 @@ export class OpenStream {
   likelyGrowth = 0
   /** The group that has last reserved spare work for this stream. */
   spareHolder: Entry | null = null
+  /** How often its groups have failed their `ExpiryCheck` since one of its commands last executed. */
+  failedChecks = 0
+  /** Whether any has, so that the state of this replica does not show which of their keys are due. */
+  isBlind = false
   /** When the resends last made progress, in ms. */
   progressMs = 0
   /** Whether its groups wait for their share of work beyond {@link deadlineMs}. */

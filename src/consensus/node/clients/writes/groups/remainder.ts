@@ -51,9 +51,10 @@ export class Remainder {
     const count = this.results.append(results, this.#commands.length)
     if (count > 0) this.neededGrowth = 0
     if (halt?.reason === 'growth') this.neededGrowth = halt.needed
-    if (halt?.reason !== 'order') this.lacksReplyRoom = halt?.reason === 'reply' || halt?.isLargeRead === true
+    const hasRun = halt?.reason !== 'order' && halt?.reason !== 'expiry'
+    if (hasRun) this.lacksReplyRoom = halt?.reason === 'reply' || halt?.isLargeRead === true
     if (count > 0 || halt?.reason === 'growth') this.isMove = halt?.isMove === true
-    if (halt?.reason !== 'order') this.#lastGrowth = Math.max(growth, 0)
+    if (hasRun) this.#lastGrowth = Math.max(growth, 0)
     return this.#commands.slice(from, from + count).reduce((sum, { length }) => sum + LENGTH_BYTES + length, 0)
   }
 

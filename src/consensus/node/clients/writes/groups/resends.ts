@@ -38,7 +38,7 @@ export interface ResendsOptions {
  */
 export class Resends {
   /** The number of halts, by reason. */
-  readonly counts = { work: 0, reply: 0, growth: 0, order: 0 }
+  readonly counts = { work: 0, reply: 0, growth: 0, order: 0, expiry: 0 }
   /** The size of the groups that wait for an attempt. */
   parkedBytes = 0
   readonly #options: ResendsOptions
@@ -111,6 +111,9 @@ export class Resends {
     if (halt?.reason === 'machine') return this.#finish(entry, Status.refused)
     if (halt?.reason === 'closed') return this.#finish(entry, Status.deferred)
     if (halt !== undefined) this.counts[halt.reason]++
+    if (bytes > 0) stream.failedChecks = 0
+    if (halt?.reason === 'expiry') stream.failedChecks++
+    stream.isBlind ||= stream.failedChecks > 0
     if (halt?.reason === 'growth') stream.likelyGrowth = remainder.extraGrowth
     if (bytes > 0 || (isFirst && halt?.reason !== 'order')) {
       stream.progressMs = nowMs
@@ -179,9 +182,9 @@ export class Resends {
     // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
     const { signal, account } = entry.requester
     // A client that has ended its input after a long wait may have written elsewhere since.
-    const hasGivenUp = stream.isOverdue && account?.hasEnded
-    const isGone = signal?.aborted || hasGivenUp || (account?.isClosed && entry.remainder?.lacksReplyRoom)
-    if (entry.waiters.length === 0 || isGone === true) this.giveUp(entry, TIMED_OUT)
+    if (account?.hasEnded === true && (account.hasEndedLate || stream.isOverdue)) account.hasLeft = true
+    const isGone = signal?.aborted || (account?.isClosed && entry.remainder?.lacksReplyRoom)
+    if (entry.isAbandoned || isGone === true) this.giveUp(entry, TIMED_OUT)
     else if (!this.#hasPredecessor(stream, stream.sent)) this.#finish(entry, Status.deferred)
     else {
       try {

@@ -1,0 +1,67 @@
+import type { Clock } from '../../base/clock.ts'
+
+/** A connection is accepted in one iteration of the event loop, its input is read in the next, and then its end. */
+const QUIET_ITERATIONS = 3
+
+interface DeparturesOptions {
+  readonly clock: Pick<Clock, 'now' | 'soon' | 'accepted'>
+  /** The longest wait for a stream of new connections to end, in ms. */
+  readonly maxMs: number
+  /** Whether anything waits to be proposed. */
+  readonly hasWork: () => boolean
+  /** Schedules a turn. */
+  readonly arm: () => void
+}
+
+/**
+ * Holds proposals back after a gap of the event loop, until the ports have read which clients have closed their
+ * connections meanwhile. Those clients may have written elsewhere since (outages.md).
+ */
+export class Departures {
+  readonly #options: DeparturesOptions
+  #waits = 0
+  /** When the last gap or its wait ended, in ms. */
+  #endedMs = Number.NEGATIVE_INFINITY
+  /** Whether proposals have waited, and have had no turn since. */
+  #owesTurn = false
+
+  constructor(options: DeparturesOptions) {
+    this.#options = options
+  }
+
+  /** Whether input that was read at this time, in ms, may have waited through a gap. */
+  covers(readMs: number): boolean {
+    return this.#waits > 0 || readMs <= this.#endedMs
+  }
+
+  /** Returns whether proposals may have their turn, which they must then take. */
+  takeTurn(): boolean {
+    if (this.#waits > 0) return false
+    this.#owesTurn = false
+    return true
+  }
+
+  /** Called after a gap that work explains. A series of those must not keep writes from ever leaving. */
+  afterWork(): void {
+    this.#endedMs = this.#options.clock.now()
+    if (this.#waits === 0 && !this.#owesTurn) this.afterPause()
+  }
+
+  /** Called after any other gap. Waits until the accept backlogs are empty, and their input is read. */
+  afterPause(): void {
+    const { clock, maxMs, hasWork, arm } = this.#options
+    const untilMs = clock.now() + maxMs
+    const wait = (iterations: number, before: number | undefined): void => {
+      const accepted = clock.accepted?.()
+      const left = accepted !== before && clock.now() < untilMs ? QUIET_ITERATIONS : iterations
+      if (left > 0) return clock.soon(() => wait(left - 1, accepted))
+      this.#waits--
+      this.#endedMs = clock.now()
+      this.#owesTurn = hasWork()
+      arm()
+    }
+    this.#waits++
+    // If the caller runs in an I/O callback, no poll precedes the first action.
+    clock.soon(() => wait(QUIET_ITERATIONS, clock.accepted?.()))
+  }
+}

@@ -1,0 +1,40 @@
+import { FootprintBuilder, hashed, hashNamespace } from '../../../core/engine/footprint.ts'
+import { encodeGroup } from '../../execution/groups.ts'
+import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { Proposals } from '../clients/writes/proposals.ts'
+
+/** An instance is stalled if its commit takes this much longer than two round trips, in ms. */
+const STALLED_MS = 25
+
+interface UpkeepOptions extends Pick<PartOptions, 'core' | 'machine' | 'time' | 'notReady'> {
+  readonly proposals: Pick<Proposals, 'submitOwn'>
+}
+
+/** Proposes the state machine's own commands (`Bookkeeping.upkeep`), one at a time. */
+export class Upkeep implements TurnPart {
+  readonly #options: UpkeepOptions
+  #isRunning = false
+
+  constructor(options: UpkeepOptions) {
+    this.#options = options
+  }
+
+  poll(nowMs: number): void {
+    const { machine, time, notReady, proposals } = this.#options
+    if (this.#isRunning) return
+    const own = machine.keyspace?.bookkeeping?.upkeep(nowMs, time, this.#isStalled) ?? null
+    if (own === null || notReady() !== null) return
+    const keys = new FootprintBuilder()
+    hashNamespace(own.key, 0, own.key.length)
+    keys.writeNamespace(hashed)
+    this.#isRunning = true
+    proposals.submitOwn({ footprint: keys.take(), commands: encodeGroup([own.command]) }, () => {
+      this.#isRunning = false
+    })
+  }
+
+  readonly #isStalled = (): boolean => {
+    const { oldestUncommittedMs, peers } = this.#options.core
+    return oldestUncommittedMs > 2 * peers.farthestMs + STALLED_MS
+  }
+}

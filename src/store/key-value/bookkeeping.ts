@@ -1,0 +1,180 @@
+import type { Bookkeeping, IncrementalRestore, OwnCommand } from '../../consensus/execution/machine.ts'
+import { readU16, readU64, writeU64 } from '../../core/base/bytes.ts'
+import { ChunkReader } from '../../core/base/chunks.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import type { ExecutedView } from '../../core/protocol/handle.ts'
+import type { Format } from '../base/format.ts'
+import { Code, ITEM_HEADER_BYTES, item, TIMES_KEY, WRITES_KEY } from '../encoding/commands.ts'
+import { KeyTimes } from '../keyspace/key-times.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
+import { RecentWrites } from '../keyspace/recent-writes.ts'
+
+/** A replicated table about recent commands. A command of the store's own trims it. */
+interface Table {
+  /** The pseudo-key that this command writes. The commands that use the table read it. */
+  readonly key: Uint8Array
+  isIn(format: Format): boolean
+  /** 0 if there is nothing to trim; otherwise how full the table is. From 1 on, trimming must not wait. */
+  fill(time: () => number | null): number
+  /** The numbers that the command will carry. They are taken when the wait for it begins. */
+  mark(time: () => number | null): readonly number[]
+  trim(mark: readonly number[]): void
+  /** Null if the table is empty. */
+  snapshot(): Iterable<Uint8Array> | null
+  /** @param source null for an empty table */
+  beginRestore(source: ChunkReader | null): IncrementalRestore
+}
+
+/** The recent writes are trimmed above the first size, and at once above the second. */
+const MIN_WRITES_BYTES = 1 << 20
+const MAX_WRITES_BYTES = 16 << 20
+
+/** The times are folded above the first number of entries, and at once above the second. One takes about 70 bytes. */
+const MIN_TIMES = 1 << 13
+const MAX_TIMES = 1 << 17
+
+/** A time that is further ahead of the agreed time shows that the clocks were set back. */
+const MAX_AHEAD_MS = 1000
+/** Then time stands still until the fold. It still waits a little, in case this replica is late to follow a step. */
+const AHEAD_FILL = 0.9
+
+/**
+ * How long the first member waits between a mark and its command, so that the commands in flight still find their
+ * entries; the fuller the table, the shorter. Each further member waits longer, because concurrent commands would make
+ * the pseudo-key contended, and all its readers would be forwarded.
+ */
+const WAIT_MS = 3500
+const STAGGER_MS = 1000
+
+function timesTable(times: KeyTimes): Table {
+  const isAhead = (agreedMs: number | null): agreedMs is number =>
+    agreedMs !== null && Math.max(times.latestUs, times.localUs) > 1000 * (agreedMs + MAX_AHEAD_MS)
+  return {
+    key: TIMES_KEY,
+    isIn: (format) => format.ordersTimes,
+    fill(time) {
+      if (times.latestUs === 0 && times.localUs === 0) return 0
+      return Math.max(isAhead(time()) ? AHEAD_FILL : 0, times.size < MIN_TIMES ? 0 : times.size / MAX_TIMES)
+    },
+    mark(time) {
+      const agreedMs = time()
+      return isAhead(agreedMs) ? [1000 * agreedMs] : []
+    },
+    trim: ([maxUs]) => times.fold(maxUs),
+    snapshot: () => (times.latestUs === 0 ? null : times.snapshot()),
+    beginRestore(source) {
+      const restored = new KeyTimes()
+      return { steps: source === null ? [] : restored.read(source), finish: () => times.replaceWith(restored) }
+    },
+  }
+}
+
+/** Keeps the tables of a store: decides when this replica proposes to trim them, and writes their snapshot. */
+export class StoreBookkeeping implements Bookkeeping {
+  /** The position of this replica among the members. */
+  position = 0
+  /** Its epoch, and what it has executed there; null until it is a member. `apply` must not use it. */
+  progress: { readonly epoch: number; readonly executed: ExecutedView } | null = null
+  readonly #keyspace: Keyspace
+  /** By the code of their commands, which `checkCommand` does not know, so that no client can send one. */
+  readonly #tables = new Map<number, Table>()
+  readonly #waits = new Map<Table, { readonly sinceMs: number; readonly mark: readonly number[] }>()
+
+  constructor(keyspace: Keyspace) {
+    this.#keyspace = keyspace
+    this.#tables.set(Code.forgetWrites, this.#writesTable(keyspace.recent))
+    this.#tables.set(Code.foldTimes, timesTable(keyspace.times))
+  }
+
+  #writesTable(recent: RecentWrites): Table {
+    return {
+      key: WRITES_KEY,
+      isIn: (format) => format.remembersWrites,
+      fill: () => (recent.bytes < MIN_WRITES_BYTES ? 0 : recent.bytes / MAX_WRITES_BYTES),
+      mark: () => {
+        const { executed } = this.progress as { readonly executed: ExecutedView }
+        // A gap in the executed slots must not keep the table above its limit.
+        return recent.bytes < MAX_WRITES_BYTES ? executed.vector : executed.frontier
+      },
+      trim: (prefix) => recent.forget(prefix),
+      snapshot: () => (recent.isEmpty ? null : recent.snapshot()),
+      beginRestore: (source) => {
+        const restored = new RecentWrites()
+        return { steps: source === null ? [] : restored.read(source), finish: () => recent.replaceWith(restored) }
+      },
+    }
+  }
+
+  follow(epoch: number, executed: ExecutedView): void {
+    this.progress = { epoch, executed }
+    this.#waits.clear()
+  }
+
+  beginInstance(epoch: number, proposer: number, slot: number): void {
+    if (this.#keyspace.format.remembersWrites) this.#keyspace.recent.begin(epoch, proposer, slot)
+  }
+
+  upkeep(nowMs: number, time: () => number | null, isStalled: () => boolean): OwnCommand | null {
+    for (const [code, table] of this.#tables) {
+      const fill = table.fill(time)
+      if (fill === 0) {
+        this.#waits.delete(table)
+        continue
+      }
+      const wait = this.#waits.get(table) ?? { sinceMs: nowMs, mark: table.mark(time) }
+      this.#waits.set(table, wait)
+      const waitMs = (WAIT_MS + STAGGER_MS * this.position) * (1 - fill)
+      const waitedMs = nowMs - wait.sinceMs
+      // The command would wait for a stalled reader of its key, and all later readers for the command.
+      if (waitedMs < waitMs || (waitedMs < 2 * waitMs && isStalled())) continue
+      this.#waits.delete(table)
+      const payload = new Uint8Array(8 * wait.mark.length)
+      for (const [at, value] of wait.mark.entries()) writeU64(payload, 8 * at, value)
+      return { command: item(code as Code, table.key, payload), key: table.key }
+    }
+    return null
+  }
+
+  /** Applies the command `bytes[start, end)` if it trims a table, and returns whether it does. */
+  apply(bytes: Uint8Array, start: number, end: number): boolean {
+    const table = this.#tables.get(bytes[start] as number)
+    if (table === undefined || !table.isIn(this.#keyspace.format)) return false
+    const mark: number[] = []
+    for (let at = start + ITEM_HEADER_BYTES + readU16(bytes, start + 2); at + 8 <= end; at += 8)
+      mark.push(readU64(bytes, at))
+    table.trim(mark)
+    this.#waits.delete(table)
+    return true
+  }
+
+  /** Each table that is not empty, after its code. */
+  capture(): Iterable<Uint8Array> {
+    const parts = Array.from(this.#tables, ([code, table]) => ({ code, chunks: table.snapshot() }))
+    function* joined(): Iterable<Uint8Array> {
+      for (const { code, chunks } of parts) {
+        if (chunks === null) continue
+        yield Uint8Array.of(code)
+        yield* chunks
+      }
+    }
+    return joined()
+  }
+
+  beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {
+    const tables = this.#tables
+    const restores = new Map(Array.from(tables, ([code, table]) => [code, table.beginRestore(null)]))
+    function* steps(): Iterable<unknown> {
+      for (const source = new ChunkReader(chunks); !source.hasEnded; ) {
+        const code = source.u8()
+        const restore = tables.get(code)?.beginRestore(source)
+        if (restore === undefined) throw new EpaxosError(ErrorCode.corrupt, `corrupt snapshot: unknown table ${code}`)
+        restores.set(code, restore)
+        yield* restore.steps
+      }
+    }
+    const finish = () => {
+      for (const restore of restores.values()) restore.finish()
+    }
+    return { steps: steps(), finish }
+  }
+}
