@@ -93,9 +93,10 @@ export interface GroupAllowance extends Allowance {
 export interface ExpiryCheck {
   /** No entry is due at this time, in ms since 1970, which has certainly passed. */
   readonly passedMs: number
-  /** Its multi-key commands name `count` entries that expire within `spanMs` after that time, or none of them. */
-  readonly spanMs: number
-  readonly count: number
+  /** By how much expiries that have overtaken it may advance that time, in ms. 0 if no command sees several entries. */
+  readonly leadMs: number
+  /** Whether its commands may have been stamped before that time, for an earlier attempt. */
+  readonly isRepeated: boolean
 }
 
 /** Why a group stopped before its end. */

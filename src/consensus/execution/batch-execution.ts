@@ -1,6 +1,6 @@
 import { type ChainStep, type GroupReports, type Halt, type Overrun, RESOURCES, type Resource } from './allowance.ts'
 import { complete, consumeForwarded, type StepPosition } from './chains.ts'
-import { haltFor } from './expiry-check.ts'
+import { runCheck } from './expiry-check.ts'
 import { GroupAccount } from './group-allowance.ts'
 import { GroupReader } from './group-reader.ts'
 import { GROUP_HEADER_BYTES, GroupKind } from './groups.ts'
@@ -288,8 +288,9 @@ export class BatchExecution {
     this.#expiries ??= this.#machine.timestamps?.expiries
     const expiries = this.#expiries
     if (expiries?.checks) {
-      expiries.checks.times.passedMs = allowance === null ? Number.POSITIVE_INFINITY : (check?.passedMs ?? 0)
-      if (check) this.#halt ??= haltFor(expiries, this.#bytes, group.sessionStart - GROUP_HEADER_BYTES, check)
+      expiries.checks.times.passedMs = allowance === null ? Number.POSITIVE_INFINITY : 0
+      expiries.checks.times.overtakenMs = 0
+      if (check) this.#halt ??= runCheck(expiries, this.#bytes, group.sessionStart - GROUP_HEADER_BYTES, check)
     }
     this.#completed = this.#groupWork = this.#worked = 0
     this.#defersReads = false

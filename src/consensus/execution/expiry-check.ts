@@ -1,8 +1,9 @@
 /**
  * The coordinator of a group puts the expiries of its due entries before it, but knows only its own state. Commands
  * that it has not executed yet may be ordered before the group: they may create an entry that is due already, or expire
- * some of the entries that share an expiry time. So it adds its assumptions to the group, and every replica checks
- * them before the first command. If they fail, the group halts, and the coordinator resends it behind more expiries.
+ * some of the entries that share an expiry time. So it adds its time to the group. Before the first command, every
+ * replica advances that time to the expiries that have overtaken the group, and checks that no named entry is due. If
+ * one is, the group halts, and the coordinator resends it behind more expiries.
  */
 
 import type { ExpiryCheck, Halt } from './allowance.ts'
@@ -20,41 +21,24 @@ export function seesDue(checks: ExpiryChecks, bytes: Uint8Array, at: number, tim
   return false
 }
 
-/** The expiry times in `(afterMs, untilMs]` of the entries that the multi-key commands of a valid group name. */
-function deadlinesOf(
-  checks: ExpiryChecks,
-  bytes: Uint8Array,
-  at: number,
-  afterMs: number,
-  untilMs: number,
-): number[][] {
-  const all: number[][] = []
+/** The latest expiry time that has taken effect before the commands of a valid group that see several entries. */
+function expiredBefore(checks: ExpiryChecks, bytes: Uint8Array, at: number): number {
+  let timeMs = 0
   reader.reopen(bytes, at)
-  while (reader.next()) {
-    const times = checks.deadlines(bytes, reader.commandStart, reader.commandEnd)
-    if (times.length > 0) all.push(times.filter((timeMs) => timeMs > afterMs && timeMs <= untilMs))
-  }
-  return all
+  while (reader.next()) timeMs = Math.max(timeMs, checks.expiredBefore(bytes, reader.commandStart, reader.commandEnd))
+  return timeMs
 }
 
-/** Returns the check for a valid group. It covers the expiry times up to `untilMs` that entries of a command share. */
-export function checkFor(checks: ExpiryChecks, group: Uint8Array, passedMs: number, untilMs: number): ExpiryCheck {
-  const all = deadlinesOf(checks, group, 0, passedMs, untilMs)
-  let sharedMs = passedMs
-  for (const times of all) {
-    times.sort((a, b) => a - b)
-    sharedMs = Math.max(sharedMs, times.findLast((timeMs, i) => timeMs === times[i - 1]) ?? 0)
-  }
-  return { passedMs, spanMs: sharedMs - passedMs, count: all.flat().filter((timeMs) => timeMs <= sharedMs).length }
-}
-
-/** Returns the halt of the group at `at` if its check fails; otherwise null. */
-export function haltFor(expiries: MachineExpiries, bytes: Uint8Array, at: number, check: ExpiryCheck): Halt | null {
-  const { passedMs, spanMs, count } = check
+/** Sets the times of the group at `at`. Returns its halt if the check fails; otherwise null. */
+export function runCheck(expiries: MachineExpiries, bytes: Uint8Array, at: number, check: ExpiryCheck): Halt | null {
+  const { passedMs, leadMs, isRepeated } = check
   const checks = expiries.checks as ExpiryChecks
-  // The earliest expiry time differs between replicas. It only saves lookups that would find nothing.
-  if (expiries.nextMs <= passedMs && seesDue(checks, bytes, at, passedMs)) return FAILED
-  if (count === 0) return null
-  const left = deadlinesOf(checks, bytes, at, passedMs, passedMs + spanMs).flat().length
-  return left > 0 && left < count ? FAILED : null
+  const stampedMs = isRepeated ? 0 : passedMs
+  // The latest and the earliest expiry time differ between replicas. They only save lookups that would find nothing.
+  const expiredMs = leadMs > 0 && checks.expiredUntilMs > stampedMs ? expiredBefore(checks, bytes, at) : 0
+  const overtakenMs = expiredMs > stampedMs ? Math.min(expiredMs, passedMs + leadMs) : 0
+  const timeMs = Math.max(passedMs, overtakenMs)
+  checks.times.passedMs = timeMs
+  checks.times.overtakenMs = overtakenMs
+  return expiries.nextMs <= timeMs && seesDue(checks, bytes, at, timeMs) ? FAILED : null
 }

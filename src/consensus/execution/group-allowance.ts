@@ -2,7 +2,7 @@
  * The allowance of a group (groups.ts): its encoding, and the account of what the group has used. The replica that
  * accepts a group appends the allowance, so clients need not know of it. It consists of the flags in the header, and of
  * five u32 after the commands: work in µs, memory, reply, growth and room. In a pooled stream, the three fields of
- * `ChainStep` precede them as u64. An `ExpiryCheck` comes first, as u64, u32 and u32.
+ * `ChainStep` precede them as u64. An `ExpiryCheck` comes first, as u64, u32 and u8.
  */
 
 import { readU16, readU32, readU64, writeU16, writeU32, writeU64 } from '../../core/base/bytes.ts'
@@ -32,7 +32,7 @@ const PLACES = Flag.session | Flag.step
 
 /** The flag and the size of an `ExpiryCheck`, which the limits above do not include. */
 const HAS_CHECK = 128
-export const CHECK_BYTES = 16
+export const CHECK_BYTES = 13
 
 /** The size of the allowance, by the flags of its group. */
 export const ALLOWANCE_SIZES: Uint8Array = Uint8Array.from({ length: HAS_CHECK + MAX_FLAGS + 1 }, (_, flags) =>
@@ -67,15 +67,15 @@ export function appendAllowance(bytes: Uint8Array, start: number, end: number, a
   return at + ALLOWANCE_BYTES
 }
 
-function writeCheck(bytes: Uint8Array, at: number, { passedMs, spanMs, count }: ExpiryCheck): number {
+function writeCheck(bytes: Uint8Array, at: number, { passedMs, leadMs, isRepeated }: ExpiryCheck): number {
   writeU64(bytes, at, passedMs)
-  writeU32(bytes, at + 8, spanMs)
-  writeU32(bytes, at + 12, count)
+  writeU32(bytes, at + 8, Math.min(leadMs, NO_LIMIT))
+  bytes[at + 12] = isRepeated ? 1 : 0
   return at + CHECK_BYTES
 }
 
 function readCheck(bytes: Uint8Array, at: number): ExpiryCheck {
-  return { passedMs: readU64(bytes, at), spanMs: readU32(bytes, at + 8), count: readU32(bytes, at + 12) }
+  return { passedMs: readU64(bytes, at), leadMs: readU32(bytes, at + 8), isRepeated: bytes[at + 12] === 1 }
 }
 
 function writeStep(bytes: Uint8Array, at: number, { chain, number, after }: ChainStep): number {

@@ -15,8 +15,8 @@ export interface PreparedGroup {
   readonly changes: number
   /** The size of the values that the writes would return in the current state, as far as that is cheap to know. */
   readonly returnedBytes: number
-  /** Whether a command may depend on the expiry of an entry, so that the group needs an `ExpiryCheck`. */
-  readonly seesEntries: boolean
+  /** The highest `ExpiryChecks.sees` of its commands. Above 0, the group needs an `ExpiryCheck`. */
+  readonly seenEntries: number
   /** The session id, one character per byte; empty for none. */
   readonly session: string
   /** Request number of the first command; 0 without a session. */
@@ -52,7 +52,7 @@ export function prepareGroup(
     reader.openFromClient(group)
     if (reader.end !== group.length) throw malformed('invalid size')
     if (!CLIENT_KINDS.has(reader.kind)) throw malformed('invalid kind')
-    const [writeCommands, changes, returnedBytes, seesEntries] = prepareCommands(group, reader, machine, keys, now)
+    const [writeCommands, changes, returnedBytes, seenEntries] = prepareCommands(group, reader, machine, keys, now)
     const session = reader.session()
     if (reader.hasSession && (writeCommands > 0 || reader.kind !== GroupKind.commands)) writeSessionKey(session, keys)
     if (keys.keys > MAX_GROUP_KEYS) {
@@ -64,7 +64,7 @@ export function prepareGroup(
       writeCommands,
       changes,
       returnedBytes,
-      seesEntries,
+      seenEntries,
       session,
       first: reader.first,
       acknowledged: reader.acknowledged,
@@ -81,16 +81,15 @@ function prepareCommands(
   machine: StateMachine,
   keys: FootprintBuilder,
   now: (() => number | null) | null,
-): readonly [writeCommands: number, changes: number, returnedBytes: number, seesEntries: boolean] {
-  let [writeCommands, changes, returnedBytes] = [0, 0, 0]
-  let seesEntries = false
+): readonly [writeCommands: number, changes: number, returnedBytes: number, seenEntries: number] {
+  let [writeCommands, changes, returnedBytes, seenEntries] = [0, 0, 0, 0]
   const checks = machine.timestamps?.expiries?.checks
   while (reader.next()) {
     const { commandStart, commandEnd } = reader
     const { writes, unchanging, reading } = keys
     addFootprint(machine, group, commandStart, commandEnd, keys)
     if (now !== null) addTime(machine, group, commandStart, commandEnd, now)
-    seesEntries ||= checks?.sees(group, commandStart) === true
+    if (checks && seenEntries < 2) seenEntries = Math.max(seenEntries, checks.sees(group, commandStart, commandEnd))
     const onlyReads = keys.writes - writes === keys.reading - reading
     if (!onlyReads) {
       writeCommands++
@@ -99,7 +98,7 @@ function prepareCommands(
     if (keys.writes - writes > keys.unchanging - unchanging) changes++
     writeU32(group, commandStart - 4, commandEnd - commandStart + (onlyReads ? ONLY_READS : 0))
   }
-  return [writeCommands, changes, returnedBytes, seesEntries]
+  return [writeCommands, changes, returnedBytes, seenEntries]
 }
 
 const SESSION_KEY_PREFIX = new TextEncoder().encode('session:')

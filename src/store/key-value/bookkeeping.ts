@@ -32,6 +32,8 @@ const MAX_WRITES_BYTES = 16 << 20
 /** The times are folded above the first number of entries, and at once above the second. One takes about 70 bytes. */
 const MIN_TIMES = 1 << 13
 const MAX_TIMES = 1 << 17
+/** A cache adds expiry times all the time, so they get more of that room. */
+const MIN_EXPIRED = 1 << 15
 
 /** A time that is further ahead of the agreed time shows that the clocks were set back. */
 const MAX_AHEAD_MS = 1000
@@ -46,27 +48,38 @@ const AHEAD_FILL = 0.9
 const WAIT_MS = 3500
 const STAGGER_MS = 1000
 
-function timesTable(times: KeyTimes): Table {
+function timesTable({ times, expired }: Keyspace): Table {
   const isAhead = (agreedMs: number | null): agreedMs is number =>
     agreedMs !== null && Math.max(times.latestUs, times.localUs) > 1000 * (agreedMs + MAX_AHEAD_MS)
   return {
     key: TIMES_KEY,
     isIn: (format) => format.ordersTimes,
     fill(time) {
-      if (times.latestUs === 0 && times.localUs === 0) return 0
-      return Math.max(isAhead(time()) ? AHEAD_FILL : 0, times.size < MIN_TIMES ? 0 : times.size / MAX_TIMES)
+      const fill = times.size < MIN_TIMES && expired.size < MIN_EXPIRED ? 0 : (times.size + expired.size) / MAX_TIMES
+      return (times.latestUs > 0 || times.localUs > 0) && isAhead(time()) ? Math.max(fill, AHEAD_FILL) : fill
     },
     mark(time) {
       const agreedMs = time()
-      return isAhead(agreedMs) ? [1000 * agreedMs] : []
+      return isAhead(agreedMs) ? [expired.latestUs, 1000 * agreedMs] : [expired.latestUs]
     },
-    trim: ([maxUs]) => times.fold(maxUs),
-    snapshot: () => (times.latestUs === 0 ? null : times.snapshot()),
+    trim([expiredUs = 0, maxUs]) {
+      expired.forget(expiredUs)
+      times.fold(maxUs)
+    },
+    snapshot: () => (times.latestUs + expired.latestUs === 0 ? null : joined(times.snapshot(), expired.snapshot())),
     beginRestore(source) {
-      const restored = new KeyTimes()
-      return { steps: source === null ? [] : restored.read(source), finish: () => times.replaceWith(restored) }
+      const [newTimes, newExpired] = [new KeyTimes(), new KeyTimes()]
+      const finish = () => {
+        times.replaceWith(newTimes)
+        expired.replaceWith(newExpired)
+      }
+      return { steps: source === null ? [] : joined(newTimes.read(source), newExpired.read(source)), finish }
     },
   }
+}
+
+function* joined<T>(...parts: readonly Iterable<T>[]): Iterable<T> {
+  for (const part of parts) yield* part
 }
 
 /** Keeps the tables of a store: decides when this replica proposes to trim them, and writes their snapshot. */
@@ -83,7 +96,7 @@ export class StoreBookkeeping implements Bookkeeping {
   constructor(keyspace: Keyspace) {
     this.#keyspace = keyspace
     this.#tables.set(Code.forgetWrites, this.#writesTable(keyspace.recent))
-    this.#tables.set(Code.foldTimes, timesTable(keyspace.times))
+    this.#tables.set(Code.foldTimes, timesTable(keyspace))
   }
 
   #writesTable(recent: RecentWrites): Table {
@@ -150,14 +163,7 @@ export class StoreBookkeeping implements Bookkeeping {
   /** Each table that is not empty, after its code. */
   capture(): Iterable<Uint8Array> {
     const parts = Array.from(this.#tables, ([code, table]) => ({ code, chunks: table.snapshot() }))
-    function* joined(): Iterable<Uint8Array> {
-      for (const { code, chunks } of parts) {
-        if (chunks === null) continue
-        yield Uint8Array.of(code)
-        yield* chunks
-      }
-    }
-    return joined()
+    return joined(...parts.flatMap(({ code, chunks }) => (chunks === null ? [] : [[Uint8Array.of(code)], chunks])))
   }
 
   beginRestore(chunks: Iterable<Uint8Array>): IncrementalRestore {

@@ -31,7 +31,7 @@ export function deadlineOf(keys: Keyspace, key: Uint8Array): number {
 
 /** Notes that an expiry time has taken effect. A client can expire its own keys early, which must affect no others. */
 export function noteExpiry({ expiryTimes }: Keyspace, timeMs: number): void {
-  if (timeMs <= expiryTimes.passedMs) expiryTimes.expiredUntilMs = Math.max(expiryTimes.expiredUntilMs, timeMs)
+  if (timeMs <= expiryTimes.passedMs) expiryTimes.expiringMs = Math.max(expiryTimes.expiringMs, timeMs)
 }
 
 /** Unwinds a command that has found a due key, and may not expire it because no other replica applies the command. */
@@ -53,9 +53,14 @@ export function expireDue(keys: Keyspace, key: Uint8Array, timeMs: number): bool
   return false
 }
 
+/** The time of a command with this stamp, both in ms since 1970, or 0 for none. See `ExpiryTimes.overtakenMs`. */
+export function commandTime({ expiryTimes }: Keyspace, stampMs: number): number {
+  return stampMs > 0 && stampMs < expiryTimes.overtakenMs ? expiryTimes.overtakenMs : stampMs
+}
+
 /** The time by which a command that was stamped at `nowMs` expires keys. It never reaches a TTL that it sets itself. */
-export function accessTime({ expiryTimes }: Keyspace, nowMs: number): number {
-  return Math.min(expiryTimes.passedMs, nowMs)
+export function accessTime(keyspace: Keyspace, nowMs: number): number {
+  return Math.min(keyspace.expiryTimes.passedMs, commandTime(keyspace, nowMs))
 }
 
 /** Whether a key is due at `timeMs`. Below format 17, no command hides such a key. */
@@ -74,7 +79,7 @@ export function isKeyDue(keyspace: Keyspace, key: Uint8Array, timeMs: number): b
 export function expireAtAccess(keyspace: Keyspace, key: Uint8Array, nowMs: number, isRead: boolean): void {
   if (!keyspace.format.expiresAtAccess) return
   // A read need not be deterministic, so it also notices the keys whose expiry time has taken effect for others.
-  const timeMs = Math.max(accessTime(keyspace, nowMs), isRead && nowMs > 0 ? keyspace.expiryTimes.expiredUntilMs : 0)
+  const timeMs = Math.max(accessTime(keyspace, nowMs), isRead && nowMs > 0 ? keyspace.expired.latestUs / 1000 : 0)
   if (nextDeadline(keyspace) > timeMs || deadlineOf(keyspace, key) > timeMs) return
   if (isRead) throw new KeyIsDue()
   expireDue(keyspace, key, timeMs)

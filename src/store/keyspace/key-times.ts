@@ -1,5 +1,5 @@
 import { type ChunkReader, ChunkWriter } from '../../core/base/chunks.ts'
-import { EVERYTHING, FootprintBuilder } from '../../core/engine/footprint.ts'
+import { EVERYTHING, type Footprint, FootprintBuilder } from '../../core/engine/footprint.ts'
 import { meter } from '../base/meter.ts'
 
 /** The cost of looking up and storing the times of one hash of a footprint, in ns. */
@@ -7,6 +7,12 @@ const HASH_WORK = 400
 
 /** Times in µs since 1970, by the two lanes of a hash as four UTF-16 code units. */
 type Times = Map<string, number>
+
+/** The hashes of a footprint, as the names of {@link Times}. */
+interface Names {
+  readonly written: string[]
+  readonly read: string[]
+}
 
 /** A command that asks for the time. */
 export interface TimedCommand {
@@ -26,7 +32,7 @@ const builder = new FootprintBuilder()
  *
  * It stores the latest times of the writers and of the readers of each hash of a footprint. So all that a command looks
  * up was stored by commands that are ordered with it; readers only raise a maximum, which commutes. A floor stands for
- * the entries that were folded. Only a command that is ordered with all that draw a time changes it.
+ * the entries that were folded. Only a command that is ordered with all that look up a time changes it.
  */
 export class KeyTimes {
   /** The latest of all times, in µs. Only a read, or a command that may change the floor, may depend on it. */
@@ -45,31 +51,53 @@ export class KeyTimes {
   draw({ stampUs, stepUs, declare }: TimedCommand): number {
     declare(builder)
     const footprint = builder.take()
-    const writes = footprint[0] as number
-    if (writes >= EVERYTHING) {
+    if ((footprint[0] as number) >= EVERYTHING) {
       this.latestUs = Math.max(stampUs, this.latestUs + stepUs)
       this.fold()
       return this.latestUs
     }
     meter.spend(HASH_WORK * (footprint.length >>> 1))
-    const written: string[] = []
-    const read: string[] = []
-    let afterUs = this.#floorUs
-    for (let at = 1; at < footprint.length; at += 2) {
-      // The keys of one hash tag have one hash.
-      if (at > 1 && footprint[at] === footprint[at - 2] && footprint[at + 1] === footprint[at - 1]) continue
-      const name = nameOf(footprint[at] as number, footprint[at + 1] as number)
-      const isWritten = at < 2 * writes
-      afterUs = Math.max(afterUs, this.#written.get(name) ?? 0, isWritten ? (this.#read.get(name) ?? 0) : 0)
-      if (isWritten) written.push(name)
-      else read.push(name)
-    }
-    const us = Math.max(stampUs, afterUs + stepUs)
-    if (writes === 0) return us
-    for (const name of written) this.#written.set(name, us)
-    for (const name of read) this.#read.set(name, Math.max(us, this.#read.get(name) ?? 0))
-    this.latestUs = Math.max(us, this.latestUs)
+    const names = namesOf(footprint)
+    const us = Math.max(stampUs, this.#before(names) + stepUs)
+    if (names.written.length > 0) this.#store(names, us)
     return us
+  }
+
+  /** The latest time of the earlier commands that interfere with a footprint, in µs; at least the floor. */
+  before(footprint: Footprint): number {
+    return (footprint[0] as number) >= EVERYTHING ? this.latestUs : this.#before(namesOf(footprint))
+  }
+
+  /** Stores a time in µs for a command with this footprint. It commutes with {@link forget}. */
+  store(footprint: Footprint, us: number): void {
+    if (us <= this.#floorUs) return
+    if ((footprint[0] as number) >= EVERYTHING) this.#raiseFloor(us)
+    else this.#store(namesOf(footprint), us)
+  }
+
+  #before({ written, read }: Names): number {
+    let us = this.#floorUs
+    for (const name of written) us = Math.max(us, this.#written.get(name) ?? 0, this.#read.get(name) ?? 0)
+    for (const name of read) us = Math.max(us, this.#written.get(name) ?? 0)
+    return us
+  }
+
+  #store({ written, read }: Names, us: number): void {
+    for (const name of written) if (us > (this.#written.get(name) ?? 0)) this.#written.set(name, us)
+    for (const name of read) if (us > (this.#read.get(name) ?? 0)) this.#read.set(name, us)
+    this.latestUs = Math.max(us, this.latestUs)
+  }
+
+  #raiseFloor(us: number): void {
+    this.#floorUs = Math.max(us, this.#floorUs)
+    this.latestUs = Math.max(us, this.latestUs)
+  }
+
+  /** Replaces the entries up to a time in µs by the floor. Unlike {@link fold}, it need not be ordered with a store. */
+  forget(untilUs: number): void {
+    this.#raiseFloor(untilUs)
+    this.#written = laterThan(this.#floorUs, this.#written)
+    this.#read = laterThan(this.#floorUs, this.#read)
   }
 
   /** Returns the time of a script that only this replica runs, in µs since 1970. It is later than all before it. */
@@ -115,6 +143,25 @@ export class KeyTimes {
     this.#written = other.#written
     this.#read = other.#read
   }
+}
+
+function namesOf(footprint: Footprint): Names {
+  const names: Names = { written: [], read: [] }
+  for (let at = 1; at < footprint.length; at += 2) {
+    // The keys of one hash tag have one hash.
+    if (at > 1 && footprint[at] === footprint[at - 2] && footprint[at + 1] === footprint[at - 1]) continue
+    const list = at < 2 * (footprint[0] as number) ? names.written : names.read
+    list.push(nameOf(footprint[at] as number, footprint[at + 1] as number))
+  }
+  return names
+}
+
+function laterThan(floorUs: number, times: Times): Times {
+  const later: Times = new Map()
+  times.forEach((us, name) => {
+    if (us > floorUs) later.set(name, us)
+  })
+  return later
 }
 
 /** A number cannot hold both lanes, and commands whose hashes differ in any bit may not be ordered. */

@@ -171,7 +171,7 @@ test('while there are too many chosen names, only those are refused', () => {
     session: '',
     first: 1,
     acknowledged: 0,
-    seesEntries: false,
+    seenEntries: 0,
   }
   const opening = { ...group, kind: GroupKind.open, count: 0, writeCommands: 0, session: openedName('x') }
   limits.areCrowded.chosen = true

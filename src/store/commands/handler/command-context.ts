@@ -5,7 +5,7 @@ import { declareKey } from '../../encoding/namespaces.ts'
 import type { RespWriter } from '../../encoding/resp-writer.ts'
 import type { Roles } from '../../encoding/roles.ts'
 import { Collection, type TypeName } from '../../keyspace/collection.ts'
-import { accessTime, expireAtAccess, isKeyDue } from '../../keyspace/due-keys.ts'
+import { accessTime, commandTime, expireAtAccess, isKeyDue } from '../../keyspace/due-keys.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { PagedString, type StringValue } from '../../keyspace/paged-string.ts'
 import { Arguments, NO_INTEGER, parseInteger, ReplyError, SYNTAX } from './arguments.ts'
@@ -68,7 +68,7 @@ export class CommandContext extends Arguments {
   /** The agreed time of the command, in ms since 1970. Throws a {@link ReplyError} if it has none. */
   get nowMs(): number {
     const { nowMs } = this.#moment
-    if (nowMs !== 0) return nowMs
+    if (nowMs !== 0) return commandTime(this.#keyspace, nowMs)
     this.lacksTime = true
     throw new ReplyError('TRYAGAIN the time is not known')
   }

@@ -88,8 +88,13 @@ const prefixed = (commands: readonly RedisCommand[], prefix: string): RedisComma
 
 /** Commands on the keys `K:a` to `K:f`, each with the number of keys that its reply shows. */
 const KEYS = [...'abcdef'].map((name) => `K:${name}`)
-const found = (reply: Reply | undefined) => (Array.isArray(reply) ? reply.filter((one) => one).length : Number(reply))
+const found = (reply: Reply | undefined): number =>
+  Array.isArray(reply) ? reply.reduce((sum, one) => sum + found(one), 0) : typeof reply === 'number' ? reply : +!!reply
 const COUNTING = 'local n = 0 for _, key in ipairs(KEYS) do n = n + redis.call("exists", key) end return n'
+const counting = (declared: string[], keys: string[]): RedisCommand => [
+  ...script('EVAL', COUNTING.replace('KEYS', 'ARGV'), ...declared),
+  ...keys,
+]
 const TOGETHER: Readonly<Record<string, readonly RedisCommand[]>> = {
   MGET: [['MGET', ...KEYS]],
   'a local MGET': [['READONLY'], ['MGET', ...KEYS]],
@@ -103,8 +108,18 @@ const TOGETHER: Readonly<Record<string, readonly RedisCommand[]>> = {
   'EVAL_RO without declared keys': [[...script('EVAL_RO', COUNTING.replace('KEYS', 'ARGV')), ...KEYS]],
 }
 
-/** Only the delay of the rounds keeps the keys of this script together. */
-const UNDECLARED = { 'EVAL without declared keys': [[...script('EVAL', COUNTING.replace('KEYS', 'ARGV')), ...KEYS]] }
+/** The keys of these commands have no TTL that their coordinator can look up, or only some of them. */
+const UNNAMED_TOGETHER: Readonly<Record<string, readonly RedisCommand[]>> = {
+  'EVAL without declared keys': [counting([], KEYS)],
+  'EVAL that declares the first key': [counting(KEYS.slice(0, 1), KEYS)],
+  'EVAL that declares the others': [counting(KEYS.slice(1), KEYS)],
+  'MULTI that names the first key': multi(['EXISTS', 'K:a'], counting([], KEYS.slice(1))),
+  'MULTI that names the others': multi(counting([], KEYS.slice(0, 1)), ['EXISTS', ...KEYS.slice(1)]),
+  SORT_RO: [
+    ['RPUSH', 'K:names', ...'abcdef'],
+    ['SORT_RO', 'K:names', 'BY', 'nosort', 'GET', 'K:*'],
+  ],
+}
 
 function sharing(name: string, atMs: number): RedisCommand[] {
   if (!name.startsWith('SUNION')) return KEYS.map((key) => ['SET', key, '1', 'PXAT', atMs])
@@ -138,7 +153,7 @@ for (const [where, roundTripMs] of Object.entries(NETWORKS)) {
         const counts = new Set<number>()
         for (const offsetMs of [-4, -0.6, -0.1, 0.3, 0.7, 2].map((part) => Math.floor(part * farMs))) {
           const atMs = nowAt(sites[0]) + 2000
-          const cases = Object.entries({ ...TOGETHER, ...(hasGet ? {} : UNDECLARED) }).map(([name, commands], i) => ({
+          const cases = Object.entries({ ...TOGETHER, ...UNNAMED_TOGETHER }).map(([name, commands], i) => ({
             name,
             commands,
             prefix: `k${atMs}-${i}`,
@@ -160,6 +175,96 @@ for (const [where, roundTripMs] of Object.entries(NETWORKS)) {
       }))
   }
 }
+
+/** Lets a `GET` at the first site expire `K:a` while the commands of the last site, stamped before, are in flight. */
+async function overtaken({ sites, sleep }: Sites, atMs: number, prefix: string, commands: readonly RedisCommand[]) {
+  await sleep(atMs - 3 - nowAt(sites[2]))
+  const reply = last(sites[2].redis(), prefixed(commands, prefix))
+  await sleep(atMs - nowAt(sites[0]))
+  await sites[0].redis().call('GET', `${prefix}:a`)
+  return reply
+}
+
+/** The last site is far away, so its commands execute after later ones of the others. */
+const SLOW_LAST = [
+  [0, 1, 60],
+  [1, 0, 60],
+  [60, 60, 0],
+]
+
+test('keys of one deadline go together although the coordinator has not heard of them', () =>
+  withCluster(SLOW_LAST, async (cluster) => {
+    stopRounds(cluster)
+    const atMs = nowAt(cluster.sites[0]) + 15
+    await cluster.sites[0].redis().pipeline(prefixed(sharing('MGET', atMs), 'k'))
+    assert.is(found(await overtaken(cluster, atMs, 'k', [['DEL', ...KEYS]])), 0)
+  }))
+
+test('an overtaken script misses all keys and fields of the deadline, and keeps a TTL that it sets', () =>
+  withCluster(SLOW_LAST, async (cluster) => {
+    const { sites } = cluster
+    stopRounds(cluster)
+    const text = `redis.call('set', 'k:own', 1, 'px', 1)
+      return {redis.call('exists', 'k:a'), redis.call('exists', 'other:b'), redis.call('hlen', 'other:hash'),
+        redis.call('exists', 'k:own'), redis.call('exists', 'k:later'), redis.call('exists', 'other:earlier')}`
+    const commands = multi(['SET', 'other:earlier', 1, 'PX', 1], script('EVAL', text))
+    // The port learns the namespaces, so that the next call needs one attempt.
+    await sites[2].redis().pipeline(commands)
+    const atMs = nowAt(sites[0]) + 1000
+    await sites[0].redis().pipeline([
+      ['MSETEX', 2, 'k:a', 1, 'other:b', 1, 'PXAT', atMs],
+      ['HSETEX', 'other:hash', 'PXAT', atMs, 'FIELDS', 1, 'due', '1'],
+      ['SET', 'k:later', 1, 'PXAT', atMs + 1],
+      ['DEL', 'k:own', 'other:earlier'],
+    ])
+    assert.equal(await overtaken(cluster, atMs, 'k', commands), ['OK', [0, 0, 0, 1, 1, 1]])
+  }))
+
+test('a resent script does not count as earlier than the expiries before it', () =>
+  withCluster(SLOW_LAST, async (cluster) => {
+    const { sites } = cluster
+    stopRounds(cluster)
+    const commands = [['DEL', 'K:a', 'K:b'], counting([], KEYS)]
+    await sites[2].redis().pipeline(prefixed(commands, 'k'))
+    const atMs = nowAt(sites[0]) + 1000
+    await sites[0].redis().pipeline(prefixed(sharing('EVAL', atMs), 'k'))
+    assert.is(await overtaken(cluster, atMs, 'k', commands), 0)
+    assert.is(sites[2].runner.member.proposals.load.resends.expiry, 1)
+  }))
+
+test('after the clocks were set back, an earlier expiry expires no new key', () =>
+  withCluster(apart(1), async ({ sites, sleep }) => {
+    const redis = sites[0].redis()
+    await redis.call('SET', 'k:a', 1, 'PX', 10)
+    await sleep(100)
+    const beforeMs = nowAt(sites[0])
+    for (const { process } of sites) process.wallOffMs -= 5000
+    await sleep(3500)
+    assert.ok(nowAt(sites[0]) < beforeMs - 1000)
+    await redis.call('SET', 'k:b', 1, 'PX', 500)
+    assert.is(await redis.call(...counting([], ['k:a', 'k:b'])), 1)
+  }))
+
+test('the times of expired keys are bounded, and are in a checkpoint', () =>
+  withCluster(apart(30), async ({ sites, sleep }) => {
+    const checkpoint = ({ machine }: Site) => Buffer.concat([...machine.bookkeeping.capture()])
+    let maxBytes = 0
+    for (let round = 0; round < 8; round++) {
+      const keys = times(10_000, (i) => [`k${round}:${i}`, 1]).flat()
+      await sites[0].redis().call('MSETEX', 10_000, ...keys, 'PX', 100)
+      await sleep(3000)
+      maxBytes = Math.max(maxBytes, checkpoint(sites[0]).length)
+    }
+    await sleep(6000)
+    assert.is(sites[1].machine.expiredKeys, 80_000)
+    assert.ok(maxBytes > 16 * 30_000 && checkpoint(sites[0]).length < 16 * 40_000, `${maxBytes} bytes`)
+    const restored = new KeyValueStore()
+    const { steps, finish } = restored.bookkeeping.beginRestore([checkpoint(sites[1])])
+    for (const _ of steps);
+    finish()
+    assert.is(restored.expiries.checks?.expiredUntilMs, sites[2].machine.expiries.checks?.expiredUntilMs)
+    assert.ok(restored.expiries.checks?.expiredUntilMs)
+  }))
 
 test('a replica that has not heard of a key yet does not see it after its time', () =>
   withCluster(ROUND_TRIP_MS, async (cluster) => {

@@ -2,10 +2,11 @@ import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import type { CoreStatus } from '../../../../core/protocol/handle.ts'
 import type { Clock } from '../../../base/clock.ts'
 import type { ExpiryCheck } from '../../../execution/allowance.ts'
-import { checkFor, seesDue } from '../../../execution/expiry-check.ts'
+import { seesDue } from '../../../execution/expiry-check.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { encodeGroup, MAX_GROUP_BYTES, MAX_GROUP_COMMANDS } from '../../../execution/groups.ts'
 import type { ExpiryChecks, MachineExpiries, StateMachine } from '../../../execution/machine.ts'
+import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
 import { refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
@@ -54,12 +55,6 @@ const CHECK_MS = 10
  * error of the agreed time, that stays within the 200 ms by which a key may expire early.
  */
 const MAX_LEAD_MS = 120
-
-/** The most by which rounds follow the expiry time: see `Expiries.#roundDelayMs`. */
-const MAX_ROUND_DELAY_MS = 400
-
-/** After so many failures in a row, a group is not checked for shared expiry times: deletions fail that check too. */
-const MAX_FAILED_CHECKS = 4
 
 /** The expiries of a state machine without TTLs. */
 export const NO_EXPIRIES: MachineExpiries = {
@@ -118,32 +113,20 @@ export class Expiries implements TurnPart {
     return this.#options.machine.timestamps?.expiries ?? NO_EXPIRIES
   }
 
-  /**
-   * A round expires only some of the keys that share an expiry time, and no check covers those that a script does
-   * not name. So it waits for the commands that were stamped before that time. Later ones expire their own keys.
-   */
-  get #roundDelayMs(): number {
-    return this.#expiries.checks
-      ? Math.min(Math.ceil(this.#options.core.peers.farthestMs) + FAR_MS, MAX_ROUND_DELAY_MS)
-      : 0
-  }
-
   get dueMs(): number {
     const { time, clock } = this.#options
     const { nextMs } = this.#expiries
     const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
-    if (timeMs === null) return Number.POSITIVE_INFINITY
-    return Math.max(clock.now() + nextMs + this.#roundDelayMs - timeMs, this.#nextCheckMs, 1)
+    return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
   }
 
   turned(nowMs: number): void {
     const { time, notReady } = this.#options
     const expiries = this.#expiries
     if (expiries.nextMs === Number.POSITIVE_INFINITY) return
-    const localMs = time.passed()
-    if (expiries.checks) expiries.checks.times.localMs = localMs
+    const passedMs = time.passed()
+    if (expiries.checks) expiries.checks.times.localMs = passedMs
     if (this.#isRunning || nowMs < this.#nextCheckMs) return
-    const passedMs = localMs - this.#roundDelayMs
     const isDue = expiries.nextMs <= passedMs
     // Nothing was due until now, so the grace period of each member starts here.
     if (isDue && !this.#isDue) this.#endedMs.fill(nowMs)
@@ -228,18 +211,14 @@ export class Expiries implements TurnPart {
     return this.#due(group, passedMs, mayExpireAll ? this.#expiries.checks : null)
   }
 
-  /**
-   * Returns the check for the valid group that was passed to {@link before} last; null if the time is unknown.
-   *
-   * @param failures how many checks of its stream have just failed
-   */
-  checkFor(group: Uint8Array, failures: number): ExpiryCheck | null {
-    const { nextMs, checks } = this.#expiries
-    const passedMs = Math.floor(this.#beforeMs ?? this.#options.time.passed())
+  /** Returns the check for the group that was passed to {@link before} last; null if it needs none, or lacks a time. */
+  checkFor({ seenEntries }: PreparedGroup, isRepeated: boolean): ExpiryCheck | null {
+    if (seenEntries === 0) return null
+    const passedMs = Math.floor(this.#beforeMs ?? this.#withExpired(this.#options.time.passed()))
     if (passedMs < 0) return null
-    const untilMs = passedMs + this.#options.requestTimeoutMs
-    if (nextMs > untilMs || failures >= MAX_FAILED_CHECKS) return { passedMs, spanMs: 0, count: 0 }
-    return checkFor(checks as ExpiryChecks, group, passedMs, untilMs)
+    // Known expiries are still ahead only if the clocks were set back. To follow them would expire keys early.
+    const follows = seenEntries > 1 && (this.#expiries.checks as ExpiryChecks).expiredUntilMs <= passedMs
+    return { passedMs, leadMs: follows ? this.#options.requestTimeoutMs : 0, isRepeated }
   }
 
   /**
@@ -251,7 +230,7 @@ export class Expiries implements TurnPart {
     if (nextMs === Number.POSITIVE_INFINITY || !checks) return false
     const { time, clock, proposals, requestTimeoutMs, arm } = this.#options
     const [passedMs, nowMs] = [time.passed(), clock.now()]
-    const expiredMs = Math.min(checks.times.expiredUntilMs, this.#withExpired(passedMs))
+    const expiredMs = Math.min(checks.expiredUntilMs, this.#withExpired(passedMs))
     const timeMs = Math.max(Math.floor(passedMs - (nowMs - sinceMs)), expiredMs)
     if (nextMs > timeMs || !seesDue(checks, bytes, 0, timeMs)) return false
     try {
@@ -271,7 +250,7 @@ export class Expiries implements TurnPart {
 
   /** Advances a time to that of the latest expiry, so that keys with one expiry time are gone together. */
   #withExpired(timeMs: number): number {
-    const expiredMs = this.#expiries.checks?.times.expiredUntilMs ?? 0
+    const expiredMs = this.#expiries.checks?.expiredUntilMs ?? 0
     return expiredMs > timeMs && expiredMs <= timeMs + MAX_LEAD_MS ? expiredMs : timeMs
   }
 

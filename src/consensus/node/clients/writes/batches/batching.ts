@@ -87,6 +87,10 @@ export class BatchBuilder {
   ): void {
     const end = this.length + bytes
     this.length = allowance === null ? end : appendAllowance(this.#commands, this.length, end, allowance)
+    if (allowance?.check?.leadMs) {
+      const namespace = this.#options.machine.timestamps?.expiries?.checks?.namespace as Uint8Array
+      this.#keys.readNamespace(namespace, 0, namespace.length)
+    }
     const stream = allowance?.stream
     if (typeof stream === 'object') this.#keys.write(chainKey(stream.chain))
     else if (stream === 'session' && writeCommands === 0) writeSessionKey(session, this.#keys)

@@ -118,9 +118,7 @@ export class OpenStream {
   likelyGrowth = 0
   /** The group that has last reserved spare work for this stream. */
   spareHolder: Entry | null = null
-  /** How often its groups have failed their `ExpiryCheck` since one of its commands last executed. */
-  failedChecks = 0
-  /** Whether any has, so that the state of this replica does not show which of their keys are due. */
+  /** Whether a group has failed its `ExpiryCheck`, so that this replica cannot tell which of their keys are due. */
   isBlind = false
   /** When the resends last made progress, in ms. */
   progressMs = 0

@@ -111,9 +111,7 @@ export class Resends {
     if (halt?.reason === 'machine') return this.#finish(entry, Status.refused)
     if (halt?.reason === 'closed') return this.#finish(entry, Status.deferred)
     if (halt !== undefined) this.counts[halt.reason]++
-    if (bytes > 0) stream.failedChecks = 0
-    if (halt?.reason === 'expiry') stream.failedChecks++
-    stream.isBlind ||= stream.failedChecks > 0
+    stream.isBlind ||= halt?.reason === 'expiry'
     if (halt?.reason === 'growth') stream.likelyGrowth = remainder.extraGrowth
     if (bytes > 0 || (isFirst && halt?.reason !== 'order')) {
       stream.progressMs = nowMs
