@@ -184,6 +184,13 @@ test('a checkpoint has the times of keys, of namespaces and of the floor, as the
   assert.equal([timeOn(behind(restored), 'a:1'), timeOn(behind(restored), 'b')], [110_002, 100_002])
 })
 
+test('a script follows the time of a hash tag that has the name of its declared key', () => {
+  const early = new LocalClient()
+  timeOn(early, '{a:1}log')
+  const text = `redis.call('get', 'a:2') redis.call('get', '{a:1}log') ${NOW} return now`
+  assert.is(Number(String(behind(early).ask(['eval', text, '1', 'a:1'])).slice(1)) - 1000 * early.nowMs, 1)
+})
+
 test('the ID of an entry follows TIME in its script, and the other way round', () => {
   const early = new LocalClient()
   early.say('xadd s * f v; del s')
