@@ -11,12 +11,14 @@ import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import type { ClusterVersion } from '../../../src/core/protocol/cluster-version.ts'
+import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
 import { meter } from '../../../src/store/base/meter.ts'
 import { Code } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { assertSameInFormat, type Entry, type Samples } from '../../support/formats/format-digest.ts'
 import { applyMetered } from '../../support/machines/metered.ts'
 import { Random } from '../../support/random.ts'
+import { checkedBatches } from './checked-batches.ts'
 import { Commands } from './drawn-commands.ts'
 import { Replica } from './support.ts'
 
@@ -32,6 +34,7 @@ test('is the same in all binaries with this format version', () =>
     ['sessions and effects', () => effectsAt(version)],
     ['charges', () => chargesAt(version)],
     ['allowances', () => allowancesAt(version)],
+    ['expiry checks', () => checksAt(version)],
   ]))
 
 function numbersOf(what: string, numbers: Readonly<Record<string, number>>): Entry[] {
@@ -72,6 +75,15 @@ function* allowancesAt(version: ClusterVersion): Samples {
     const results = replica.resultsOf({ footprint: keys.take(), commands: bytes }) as Uint8Array
     yield* [bytes, results, replica.executor.stateHash()]
   }
+}
+
+function* checksAt(version: ClusterVersion): Samples {
+  const machine = new KeyValueStore({}, () => 0.5)
+  machine.versioning.useVersion(version)
+  const replica = new Replica(machine)
+  for (const batch of checkedBatches(new Random(1), machine, 2000))
+    yield* [batch.commands, batch.footprint, JSON.stringify(replica.execute(batch))]
+  yield* machine.bookkeeping.capture()
 }
 
 function* effectsAt(version: ClusterVersion): Samples {

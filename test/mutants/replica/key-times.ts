@@ -4,10 +4,14 @@ const TIMES = 'store/keyspace/key-times.ts'
 const BOOKKEEPING = 'store/key-value/bookkeeping.ts'
 const CHECK = 'consensus/execution/expiry-check.ts'
 const EXPIRIES = 'consensus/node/clients/time/expiries.ts'
+const BATCHING = 'consensus/node/clients/writes/batches/batching.ts'
 
-function mutant(name: string, file: string, from: string, to: string, test = 'time-order'): Mutant {
-  const detector = { by: 'test', file: `server/redis/commands/${test}.slow.test.ts` } as const
-  return { name: `times of keys: ${name}`, patches: [{ file, from, to }], detector }
+const TIME_TEST = 'server/redis/commands/time-order.slow.test.ts'
+const EXPIRY_TEST = 'server/redis/commands/expiry.slow.test.ts'
+const ORDER_TEST = 'consensus/execution/expiry-check.test.ts'
+
+function mutant(name: string, file: string, from: string, to: string, test = TIME_TEST): Mutant {
+  return { name: `times of keys: ${name}`, patches: [{ file, from, to }], detector: { by: 'test', file: test } }
 }
 
 /** Defects that let the time go back, stand still, or take ever more memory. */
@@ -18,9 +22,24 @@ export const KEY_TIMES: readonly Mutant[] = [
   mutant('they are never folded', BOOKKEEPING, 'times.size < MIN_TIMES', 'true'),
   mutant('they outlast a step of the clocks', BOOKKEEPING, 'times.fold(maxUs)', 'times.fold()'),
   mutant('a connection does not order its scripts', 'server/redis/commands/scripts.ts', ', ...order]', ']'),
-  mutant('expiries are never forgotten', BOOKKEEPING, 'expired.forget(expiredUs)', '', 'expiry'),
-  mutant('a checkpoint omits expiries', BOOKKEEPING, 'expired.replaceWith(newExpired)', '', 'expiry'),
-  mutant('an expiry overtakes no group', CHECK, 'leadMs > 0 &&', 'leadMs < 0 &&', 'expiry'),
-  mutant('a resent group counts as new', CHECK, 'isRepeated ? 0 : passedMs', 'passedMs', 'expiry'),
-  mutant('an expiry outlasts a step of the clocks', EXPIRIES, '.expiredUntilMs <= passedMs', ' !== null', 'expiry'),
+  mutant('expiries are never forgotten', BOOKKEEPING, 'expired.forget(expiredUs)', '', EXPIRY_TEST),
+  mutant('a checkpoint omits expiries', BOOKKEEPING, 'expired.replaceWith(newExpired)', '', EXPIRY_TEST),
+  mutant('an expiry overtakes no group', CHECK, 'leadMs > 0 &&', 'leadMs < 0 &&', EXPIRY_TEST),
+  mutant('a resent group counts as new', CHECK, 'isRepeated ? 0 : passedMs', 'passedMs', EXPIRY_TEST),
+  mutant('an expiry outlasts a step of the clocks', EXPIRIES, '.expiredUntilMs <= passedMs', ' !== null', EXPIRY_TEST),
+  mutant('a check is not ordered with a fold', BATCHING, 'if (allowance?.check?.leadMs)', 'if (false)', ORDER_TEST),
+  mutant(
+    'a fold does not commute with an expiry',
+    TIMES,
+    'this.#raiseFloor(untilUs)',
+    'this.#raiseFloor(Math.max(untilUs, this.latestUs))',
+    ORDER_TEST,
+  ),
+  mutant(
+    'a reader sees other readers',
+    TIMES,
+    'of read) us = Math.max(us, this.#written',
+    'of read) us = Math.max(us, this.#read',
+    ORDER_TEST,
+  ),
 ]
