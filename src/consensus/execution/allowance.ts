@@ -97,6 +97,8 @@ export interface ExpiryCheck {
   readonly leadMs: number
   /** Whether its commands may have been stamped before that time, for an earlier attempt. */
   readonly isRepeated: boolean
+  /** Whether its batch writes all entries that it names, so that they are expired instead of failing the check. */
+  readonly expires: boolean
 }
 
 /** Why a group stopped before its end. */

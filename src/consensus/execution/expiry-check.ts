@@ -3,11 +3,13 @@
  * that it has not executed yet may be ordered before the group: they may create an entry that is due already, or expire
  * some of the entries that share an expiry time. So it adds its time to the group. Before the first command, every
  * replica advances that time to the expiries that have overtaken the group, and checks that no named entry is due. If
- * one is, the group halts, and the coordinator resends it behind more expiries.
+ * one is, the group halts, and the coordinator resends it as a write of those entries. That attempt expires them.
  */
 
+import type { FootprintBuilder } from '../../core/engine/footprint.ts'
 import type { ExpiryCheck, Halt } from './allowance.ts'
 import { GroupReader } from './group-reader.ts'
+import { MAX_GROUP_KEYS } from './groups.ts'
 import type { ExpiryChecks, MachineExpiries } from './machine.ts'
 
 const FAILED: Halt = { reason: 'expiry', needed: 0 }
@@ -29,6 +31,24 @@ function expiredBefore(checks: ExpiryChecks, bytes: Uint8Array, at: number): num
   return timeMs
 }
 
+/** Adds to the footprint of the valid group at `at` what its check needs. */
+export function declareCheck(
+  checks: ExpiryChecks,
+  bytes: Uint8Array,
+  at: number,
+  { leadMs, expires }: ExpiryCheck,
+  keys: FootprintBuilder,
+): void {
+  if (leadMs > 0) keys.readNamespace(checks.namespace, 0, checks.namespace.length)
+  if (!expires) return
+  const mark = keys.mark()
+  reader.reopen(bytes, at)
+  while (reader.next()) checks.declareWrites(bytes, reader.commandStart, reader.commandEnd, keys)
+  if (keys.keys <= MAX_GROUP_KEYS) return
+  keys.rewind(mark)
+  keys.everything()
+}
+
 /** Sets the times of the group at `at`. Returns its halt if the check fails; otherwise null. */
 export function runCheck(expiries: MachineExpiries, bytes: Uint8Array, at: number, check: ExpiryCheck): Halt | null {
   const { passedMs, leadMs, isRepeated } = check
@@ -40,5 +60,9 @@ export function runCheck(expiries: MachineExpiries, bytes: Uint8Array, at: numbe
   const timeMs = Math.max(passedMs, overtakenMs)
   checks.times.passedMs = timeMs
   checks.times.overtakenMs = overtakenMs
-  return expiries.nextMs <= timeMs && seesDue(checks, bytes, at, timeMs) ? FAILED : null
+  if (expiries.nextMs > timeMs) return null
+  if (!check.expires) return seesDue(checks, bytes, at, timeMs) ? FAILED : null
+  reader.reopen(bytes, at)
+  while (reader.next()) checks.expire(bytes, reader.commandStart, reader.commandEnd, timeMs)
+  return null
 }

@@ -67,15 +67,16 @@ export function appendAllowance(bytes: Uint8Array, start: number, end: number, a
   return at + ALLOWANCE_BYTES
 }
 
-function writeCheck(bytes: Uint8Array, at: number, { passedMs, leadMs, isRepeated }: ExpiryCheck): number {
+function writeCheck(bytes: Uint8Array, at: number, { passedMs, leadMs, isRepeated, expires }: ExpiryCheck): number {
   writeU64(bytes, at, passedMs)
   writeU32(bytes, at + 8, Math.min(leadMs, NO_LIMIT))
-  bytes[at + 12] = isRepeated ? 1 : 0
+  bytes[at + 12] = (isRepeated ? 1 : 0) | (expires ? 2 : 0)
   return at + CHECK_BYTES
 }
 
 function readCheck(bytes: Uint8Array, at: number): ExpiryCheck {
-  return { passedMs: readU64(bytes, at), leadMs: readU32(bytes, at + 8), isRepeated: bytes[at + 12] === 1 }
+  const [passedMs, leadMs, flags] = [readU64(bytes, at), readU32(bytes, at + 8), bytes[at + 12] as number]
+  return { passedMs, leadMs, isRepeated: (flags & 1) !== 0, expires: (flags & 2) !== 0 }
 }
 
 function writeStep(bytes: Uint8Array, at: number, { chain, number, after }: ChainStep): number {

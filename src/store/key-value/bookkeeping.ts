@@ -13,6 +13,8 @@ import { RecentWrites } from '../keyspace/recent-writes.ts'
 interface Table {
   /** The pseudo-key that this command writes. The commands that use the table read it. */
   readonly key: Uint8Array
+  /** Whether the command with this mark must be ordered with all others instead. */
+  isWide?(mark: readonly number[]): boolean
   isIn(format: Format): boolean
   /** 0 if there is nothing to trim; otherwise how full the table is. From 1 on, trimming must not wait. */
   fill(time: () => number | null): number
@@ -49,21 +51,25 @@ const WAIT_MS = 3500
 const STAGGER_MS = 1000
 
 function timesTable({ times, expired }: Keyspace): Table {
+  const latestUs = () => Math.max(times.latestUs, times.localUs, expired.latestUs)
   const isAhead = (agreedMs: number | null): agreedMs is number =>
-    agreedMs !== null && Math.max(times.latestUs, times.localUs) > 1000 * (agreedMs + MAX_AHEAD_MS)
+    agreedMs !== null && latestUs() > 1000 * (agreedMs + MAX_AHEAD_MS)
   return {
     key: TIMES_KEY,
+    // Lowering an expiry time does not commute with storing one, which any write may do.
+    isWide: ([, maxUs]) => maxUs !== undefined,
     isIn: (format) => format.ordersTimes,
     fill(time) {
       const fill = times.size < MIN_TIMES && expired.size < MIN_EXPIRED ? 0 : (times.size + expired.size) / MAX_TIMES
-      return (times.latestUs > 0 || times.localUs > 0) && isAhead(time()) ? Math.max(fill, AHEAD_FILL) : fill
+      return latestUs() > 0 && isAhead(time()) ? Math.max(fill, AHEAD_FILL) : fill
     },
     mark(time) {
       const agreedMs = time()
       return isAhead(agreedMs) ? [expired.latestUs, 1000 * agreedMs] : [expired.latestUs]
     },
     trim([expiredUs = 0, maxUs]) {
-      expired.forget(expiredUs)
+      if (maxUs === undefined) expired.forget(expiredUs)
+      else expired.fold(maxUs)
       times.fold(maxUs)
     },
     snapshot: () => (times.latestUs + expired.latestUs === 0 ? null : joined(times.snapshot(), expired.snapshot())),
@@ -143,7 +149,7 @@ export class StoreBookkeeping implements Bookkeeping {
       this.#waits.delete(table)
       const payload = new Uint8Array(8 * wait.mark.length)
       for (const [at, value] of wait.mark.entries()) writeU64(payload, 8 * at, value)
-      return { command: item(code as Code, table.key, payload), key: table.key }
+      return { command: item(code as Code, table.key, payload), key: table.isWide?.(wait.mark) ? null : table.key }
     }
     return null
   }

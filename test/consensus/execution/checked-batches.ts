@@ -44,7 +44,12 @@ export function* checkedBatches(random: Random, machine: KeyValueMachine, count:
     const prepared = builder.prepare(group)
     const lateMs = random.pick([0, 0, 10])
     const leadMs = prepared.seenEntries > 1 ? random.pick([0, 5, 2000, 2000]) : 0
-    const check = { passedMs: stampMs + lateMs, leadMs, isRepeated: lateMs > 0 }
+    const check = {
+      passedMs: stampMs + lateMs,
+      leadMs,
+      isRepeated: lateMs > 0,
+      expires: lateMs > 0 && random.chance(0.7),
+    }
     builder.add(prepared, group.length, isExpiry ? null : Object.assign(new ReusedAllowance(), { check }))
     yield builder.take().batch
   }

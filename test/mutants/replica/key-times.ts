@@ -4,7 +4,6 @@ const TIMES = 'store/keyspace/key-times.ts'
 const BOOKKEEPING = 'store/key-value/bookkeeping.ts'
 const CHECK = 'consensus/execution/expiry-check.ts'
 const EXPIRIES = 'consensus/node/clients/time/expiries.ts'
-const BATCHING = 'consensus/node/clients/writes/batches/batching.ts'
 
 const TIME_TEST = 'server/redis/commands/time-order.slow.test.ts'
 const EXPIRY_TEST = 'server/redis/commands/expiry.slow.test.ts'
@@ -27,7 +26,11 @@ export const KEY_TIMES: readonly Mutant[] = [
   mutant('an expiry overtakes no group', CHECK, 'leadMs > 0 &&', 'leadMs < 0 &&', EXPIRY_TEST),
   mutant('a resent group counts as new', CHECK, 'isRepeated ? 0 : passedMs', 'passedMs', EXPIRY_TEST),
   mutant('an expiry outlasts a step of the clocks', EXPIRIES, '.expiredUntilMs <= passedMs', ' !== null', EXPIRY_TEST),
-  mutant('a check is not ordered with a fold', BATCHING, 'if (allowance?.check?.leadMs)', 'if (false)', ORDER_TEST),
+  mutant('a check is not ordered with a fold', CHECK, 'if (leadMs > 0) keys', 'if (leadMs < 0) keys', ORDER_TEST),
+  mutant('a check expires keys that it only reads', CHECK, 'if (!expires) return', 'return', ORDER_TEST),
+  mutant('a resend can fail its check', EXPIRIES, '= isBlind || ', '= ', EXPIRY_TEST),
+  mutant('a distant read is resent', EXPIRIES, 'farthestMs > FAR_MS &&', 'farthestMs < 0 &&', EXPIRY_TEST),
+  mutant('a fold keeps the expiries that are ahead', BOOKKEEPING, 'expired.fold(maxUs)', 'expired.fold()', EXPIRY_TEST),
   mutant(
     'a fold does not commute with an expiry',
     TIMES,

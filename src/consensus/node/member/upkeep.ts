@@ -25,8 +25,11 @@ export class Upkeep implements TurnPart {
     const own = machine.keyspace?.bookkeeping?.upkeep(nowMs, time, this.#isStalled) ?? null
     if (own === null || notReady() !== null) return
     const keys = new FootprintBuilder()
-    hashNamespace(own.key, 0, own.key.length)
-    keys.writeNamespace(hashed)
+    if (own.key === null) keys.everything()
+    else {
+      hashNamespace(own.key, 0, own.key.length)
+      keys.writeNamespace(hashed)
+    }
     this.#isRunning = true
     proposals.submitOwn({ footprint: keys.take(), commands: encodeGroup([own.command]) }, () => {
       this.#isRunning = false

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { deleteExpiredCommand } from '../../../../src/store/encoding/string-commands.ts'
 import { jsonCall } from '../../../../src/store/json/call.ts'
+import { agreedTime } from '../../../../src/store/json/context.ts'
 import type { JsonCommands } from '../../../../src/store/json/types.ts'
 import type { RedisCommand, Reply } from '../../../simulator/applications/redis-client.ts'
 import type { SiteConnection } from '../../../support/sites/site-connection.ts'
@@ -22,6 +23,10 @@ const last = async (redis: SiteConnection, commands: readonly RedisCommand[]) =>
 const JSON_COMMANDS: JsonCommands = {
   peek: { keys: (key) => [key], read: ([value]) => value ?? null },
   count: { keys: (key) => [key], run: ([value = 0]) => ({ result: value + 1, values: [value + 1] }) },
+  clock: {
+    keys: (...keys) => keys,
+    run: (values) => ({ result: { found: values.filter(Boolean).length, timeMs: agreedTime() }, values }),
+  },
 }
 
 /** Runs a test, and then requires all replicas to have the same state. */
@@ -192,6 +197,9 @@ const SLOW_LAST = [
   [60, 60, 0],
 ]
 
+/** Within this distance, the first attempt of a read does not expire its keys. */
+const NEAR_LAST = SLOW_LAST.map((row) => row.map((ms) => Math.min(ms, 24)))
+
 test('keys of one deadline go together although the coordinator has not heard of them', () =>
   withCluster(SLOW_LAST, async (cluster) => {
     stopRounds(cluster)
@@ -221,7 +229,7 @@ test('an overtaken script misses all keys and fields of the deadline, and keeps 
   }))
 
 test('a resent script does not count as earlier than the expiries before it', () =>
-  withCluster(SLOW_LAST, async (cluster) => {
+  withCluster(NEAR_LAST, async (cluster) => {
     const { sites } = cluster
     stopRounds(cluster)
     const commands = [['DEL', 'K:a', 'K:b'], counting([], KEYS)]
@@ -232,6 +240,61 @@ test('a resent script does not count as earlier than the expiries before it', ()
     assert.is(sites[2].runner.member.proposals.load.resends.expiry, 1)
   }))
 
+test('a JSON command that an expiry has overtaken has a time after that deadline', () =>
+  withCluster(SLOW_LAST, async (cluster) => {
+    const { sites, sleep } = cluster
+    stopRounds(cluster)
+    const [redis, library] = [sites[0].redis(), await sites[2].library()]
+    await library.put('opens the session', '1')
+    const atMs = nowAt(sites[0]) + 1000
+    await redis.call('MSETEX', 2, 'a', 1, 'b', 1, 'PXAT', atMs)
+    await sleep(atMs - 10 - nowAt(sites[2]))
+    const { command, parse } = jsonCall('clock', ['a', 'b'])
+    const result = library.execute(command)
+    await sleep(atMs + 1 - nowAt(sites[0]))
+    await redis.call('MGET', 'a', 'b')
+    assert.equal(parse(await result), { found: 0, timeMs: atMs })
+    await library.close()
+  }))
+
+for (const [prefix, where, roundTripMs, stepMs, resends] of [
+  ['{cache}', 'nearby', apart(24), 1, 1],
+  ['cache:', 'nearby', apart(24), 1, 1],
+  ['{cache}', 'across regions', ROUND_TRIP_MS, 10, 0],
+  ['cache:', 'across regions', ROUND_TRIP_MS, 10, 0],
+] as const) {
+  test(`a read of many keys of ${prefix} that keep expiring needs at most ${resends} resends: ${where}`, () =>
+    withCluster(roundTripMs, async ({ sites, sleep }) => {
+      const keys = times(400, (i) => `${prefix}${i}`)
+      const atMs = nowAt(sites[0]) + 1000
+      await sites[0].redis().pipeline(keys.map((key, i) => ['SET', key, 1, 'PXAT', atMs + stepMs * i]))
+      await sleep(atMs - nowAt(sites[0]))
+      const redis = sites[2].redis()
+      for (let reads = 1; reads <= 5; reads++) {
+        // It expires a key that the read has found in flight.
+        const other = sleep(5).then(() => sites[0].redis().call('MGET', ...keys))
+        const values = (await redis.call('MGET', ...keys)) as Reply[]
+        assert.is(values.lastIndexOf(null) + 1, values.indexOf('1'))
+        assert.ok((sites[2].runner.member.proposals.load.resends.expiry as number) <= resends * reads)
+        await other
+      }
+      await sleep(4000)
+    }))
+}
+
+test('keys of one deadline go together again soon after the clocks were set back', () =>
+  withCluster(SLOW_LAST, async (cluster) => {
+    const { sites, sleep } = cluster
+    await sites[0].redis().call('SET', 'earlier', 1, 'PX', 10)
+    await sleep(200)
+    for (const { process } of sites) process.wallOffMs -= 3_600_000
+    await sleep(5000)
+    stopRounds(cluster)
+    const atMs = nowAt(sites[0]) + 1000
+    await sites[0].redis().pipeline(prefixed(sharing('MGET', atMs), 'k'))
+    assert.is(found(await overtaken(cluster, atMs, 'k', [['DEL', ...KEYS]])), 0)
+  }))
+
 test('after the clocks were set back, an earlier expiry expires no new key', () =>
   withCluster(apart(1), async ({ sites, sleep }) => {
     const redis = sites[0].redis()
@@ -239,6 +302,8 @@ test('after the clocks were set back, an earlier expiry expires no new key', () 
     await sleep(100)
     const beforeMs = nowAt(sites[0])
     for (const { process } of sites) process.wallOffMs -= 5000
+    // The fold would discard that expiry a moment later.
+    for (const { machine } of sites) machine.bookkeeping.upkeep = () => null
     await sleep(3500)
     assert.ok(nowAt(sites[0]) < beforeMs - 1000)
     await redis.call('SET', 'k:b', 1, 'PX', 500)

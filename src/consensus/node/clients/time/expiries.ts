@@ -32,9 +32,6 @@ const ROUND_BYTES = MAX_GROUP_BYTES / 4
 /** The limit for the expiries before a client's group. Both share a batch, with their headers and an allowance. */
 const MAX_BEFORE_BYTES = MAX_GROUP_BYTES - 1024
 
-/** The expiries of all keys of a shorter group fit before it, because a key takes at least 3 bytes of a command. */
-const MAX_BLIND_BYTES = Math.min(3 * MAX_GROUP_COMMANDS, MAX_BEFORE_BYTES / 6)
-
 /** The refusals of a round that pass by themselves. After any other, the same keys would be refused for ever. */
 const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
 
@@ -200,25 +197,41 @@ export class Expiries implements TurnPart {
    * if the group is malformed. Throws an `EpaxosError` with code `busy` if they do not fit, until rounds remove some.
    *
    * @param isRepeated the group is resent, or comes from the previous epoch
-   * @param isBlind commands that have not executed here may have made its keys due, so each key gets an expiry
    */
-  before(group: Uint8Array, isRepeated = false, isBlind = false): Uint8Array | null {
+  before(group: Uint8Array, isRepeated = false): Uint8Array | null {
     this.#beforeMs = null
-    if (!isBlind && this.#expiries.nextMs === Number.POSITIVE_INFINITY) return null
+    if (this.#expiries.nextMs === Number.POSITIVE_INFINITY) return null
     const passedMs = this.#withExpired(this.#passedMs(isRepeated))
     this.#beforeMs = passedMs
-    const mayExpireAll = isBlind && passedMs > 0 && group.length < MAX_BLIND_BYTES
-    return this.#due(group, passedMs, mayExpireAll ? this.#expiries.checks : null)
+    return this.#due(group, passedMs)
   }
 
-  /** Returns the check for the group that was passed to {@link before} last; null if it needs none, or lacks a time. */
-  checkFor({ seenEntries }: PreparedGroup, isRepeated: boolean): ExpiryCheck | null {
+  /**
+   * Returns the check for the group that was passed to {@link before} last; null if it needs none, or lacks a time.
+   *
+   * @param isBlind commands that have not executed here may have made its keys due
+   */
+  checkFor(
+    group: Uint8Array,
+    { seenEntries }: PreparedGroup,
+    isRepeated: boolean,
+    isBlind = false,
+  ): ExpiryCheck | null {
     if (seenEntries === 0) return null
-    const passedMs = Math.floor(this.#beforeMs ?? this.#withExpired(this.#options.time.passed()))
+    const passedMs = Math.floor(this.#beforeMs ?? this.#withExpired(this.#passedMs(isRepeated)))
     if (passedMs < 0) return null
     // Known expiries are still ahead only if the clocks were set back. To follow them would expire keys early.
     const follows = seenEntries > 1 && (this.#expiries.checks as ExpiryChecks).expiredUntilMs <= passedMs
-    return { passedMs, leadMs: follows ? this.#options.requestTimeoutMs : 0, isRepeated }
+    const expires = isBlind || (follows && this.#isDueInFlight(group, passedMs))
+    return { passedMs, leadMs: follows ? this.#options.requestTimeoutMs : 0, isRepeated, expires }
+  }
+
+  /** Whether a key of the group will be due before distant members have it, so that it would probably be resent. */
+  #isDueInFlight(group: Uint8Array, passedMs: number): boolean {
+    const { farthestMs } = this.#options.core.peers
+    const { nextMs, checks } = this.#expiries
+    const timeMs = passedMs + farthestMs + FAR_MS
+    return farthestMs > FAR_MS && nextMs <= timeMs && seesDue(checks as ExpiryChecks, group, 0, timeMs)
   }
 
   /**
@@ -264,10 +277,9 @@ export class Expiries implements TurnPart {
     return this.#due(group, this.#withExpired(this.#options.time.now() ?? assumedMs)) !== null
   }
 
-  /** @param blind builds an expiry for each key, whether or not it is due here */
-  #due(group: Uint8Array, passedMs: number, blind?: ExpiryChecks | null): Uint8Array | null {
+  #due(group: Uint8Array, passedMs: number): Uint8Array | null {
     const expiries = this.#expiries
-    if (!blind && expiries.nextMs > passedMs) return null
+    if (expiries.nextMs > passedMs) return null
     const commands: Uint8Array[] = []
     const reader = this.#group
     try {
@@ -279,8 +291,7 @@ export class Expiries implements TurnPart {
     try {
       for (let bytes = 0; reader.next(); ) {
         const { commandStart: start, commandEnd: end } = reader
-        for (const command of blind?.beforeAny(group, start, end, passedMs) ??
-          expiries.before(group, start, end, passedMs)) {
+        for (const command of expiries.before(group, start, end, passedMs)) {
           bytes += 4 + command.length
           if (commands.push(command) > MAX_GROUP_COMMANDS || bytes > MAX_BEFORE_BYTES)
             throw new EpaxosError(ErrorCode.busy, 'too many keys of the request have just expired; retry shortly')

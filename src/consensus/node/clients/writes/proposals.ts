@@ -44,7 +44,12 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
   readonly grants?: GrowthGrants
   readonly memoryBudget?: MemoryBudget
   /** See `Expiries.checkFor`. */
-  readonly checkFor?: (group: PreparedGroup, isRepeated: boolean) => ExpiryCheck | null
+  readonly checkFor?: (
+    bytes: Uint8Array,
+    group: PreparedGroup,
+    isRepeated: boolean,
+    isBlind?: boolean,
+  ) => ExpiryCheck | null
   /** See `Departures`. By default no turn is skipped. */
   readonly departures?: { takeTurn(): boolean }
 }
@@ -135,7 +140,7 @@ export class Proposals implements TurnPart {
     if (key !== null) this.responses.joinable.set(key, entry)
     if (isDue || prepared.kind !== GroupKind.commands) this.#queue.add(entry, prepared, group.length, null)
     else if (place === undefined || this.#resends.admit(entry, place, prepared, group.length)) {
-      const check = this.#options.checkFor?.(prepared, origin === 'carried')
+      const check = this.#options.checkFor?.(group, prepared, origin === 'carried')
       this.#queue.add(entry, prepared, group.length, this.allowances.of(entry, prepared, group.length, check))
     } else this.#resends.hold(entry, this.#queue.withdraw(group.length))
     if (hasOwnBatch) this.#queue.close()
@@ -143,10 +148,9 @@ export class Proposals implements TurnPart {
 
   /** See `ResendsOptions.attempt`. The group was admitted before, so it is not refused for overload. */
   #attempt(entry: Entry, group: Uint8Array): boolean {
-    const { isBlind } = entry.stream as OpenStream
-    const prepared = this.#queue.prepare(group, this.#options.clock.now(), true, isBlind)
+    const prepared = this.#queue.prepare(group, this.#options.clock.now(), true)
     this.#check(prepared, group.length, false, entry.place)
-    const check = this.#options.checkFor?.(prepared, true)
+    const check = this.#options.checkFor?.(group, prepared, true, (entry.stream as OpenStream).isBlind)
     const allowance = this.allowances.of(entry, prepared, group.length, check)
     if (allowance === null) this.#queue.drop()
     else this.#queue.add(entry, prepared, group.length, allowance)

@@ -73,7 +73,7 @@ export function queuedBatch(
 export interface BatchQueueOptions extends BatchBuilderOptions {
   readonly core: Pick<CoreStatus, 'id' | 'unexecutedWriters'>
   /** A group that must execute before the group of a client, in the same batch; null for none. */
-  readonly before?: (group: Uint8Array, isRepeated: boolean, isBlind: boolean) => Uint8Array | null
+  readonly before?: (group: Uint8Array, isRepeated: boolean) => Uint8Array | null
 }
 
 /** The other parts of `Proposer` that the queue uses. */
@@ -161,14 +161,12 @@ export class BatchQueue {
   /**
    * Adds the expiries that must precede a group, and copies and validates the group. The caller must then {@link add}
    * or {@link drop} it. Throws like `BatchBuilder.prepare`.
-   *
-   * @param isBlind see `Expiries.before`
    */
-  prepare(group: Uint8Array, nowMs: number, isStamped: boolean, isBlind = false): PreparedGroup {
+  prepare(group: Uint8Array, nowMs: number, isStamped: boolean): PreparedGroup {
     const admittedBy = this.overtaking?.admit(group.length) === true ? this.overtaking : null
     if (this.#builder.length > 0 && (admittedBy !== this.#admittedBy || this.#isFull(group, nowMs))) this.close()
     this.#admittedBy = admittedBy
-    const first = this.#options.before?.(group, isStamped, isBlind) ?? null
+    const first = this.#options.before?.(group, isStamped) ?? null
     if (first !== null) {
       this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
       this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, REPLICA_ITSELF))

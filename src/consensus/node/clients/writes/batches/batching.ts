@@ -4,8 +4,10 @@ import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { GroupAllowance } from '../../../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../../../execution/batch-execution.ts'
 import { chainKey } from '../../../../execution/chains.ts'
+import { declareCheck } from '../../../../execution/expiry-check.ts'
 import { appendAllowance, CHECK_BYTES, MAX_ALLOWANCE_BYTES } from '../../../../execution/group-allowance.ts'
 import { assignSessionName, GROUP_KIND_AT, GroupKind, type NameParts } from '../../../../execution/groups.ts'
+import type { ExpiryChecks } from '../../../../execution/machine.ts'
 import { type PreparedGroup, prepareGroup, writeSessionKey } from '../../../../execution/prepare-group.ts'
 import { MAX_INSTANCE_RESULT_BYTES } from '../../../../execution/results.ts'
 import type { PartOptions } from '../../../base/turn-part.ts'
@@ -85,12 +87,12 @@ export class BatchBuilder {
     allowance: GroupAllowance | null,
     leads = false,
   ): void {
+    if (allowance?.check) {
+      const checks = this.#options.machine.timestamps?.expiries?.checks as ExpiryChecks
+      declareCheck(checks, this.#commands, this.length, allowance.check, this.#keys)
+    }
     const end = this.length + bytes
     this.length = allowance === null ? end : appendAllowance(this.#commands, this.length, end, allowance)
-    if (allowance?.check?.leadMs) {
-      const namespace = this.#options.machine.timestamps?.expiries?.checks?.namespace as Uint8Array
-      this.#keys.readNamespace(namespace, 0, namespace.length)
-    }
     const stream = allowance?.stream
     if (typeof stream === 'object') this.#keys.write(chainKey(stream.chain))
     else if (stream === 'session' && writeCommands === 0) writeSessionKey(session, this.#keys)
