@@ -7,6 +7,7 @@
 
 // src/store/scripting/lua/stack.ts accesses these fields directly.
 _Static_assert(offsetof(lua_State, top) == 8 && offsetof(lua_State, base) == 12, "the layout of a state");
+_Static_assert(offsetof(lua_State, ci) == 20 && offsetof(CallInfo, nresults) == 16, "the layout of a call");
 _Static_assert(offsetof(TValue, tt) == 8 && sizeof(TValue) == 16, "the layout of a value");
 _Static_assert(offsetof(TString, tsv.len) == 12 && sizeof(TString) == 16, "the layout of a string");
 

@@ -19,9 +19,11 @@ import type {
   Backup,
   BroadcastListener,
   ChangeRequest,
+  EpochInstance,
   Instances,
   LossListener,
   Members,
+  NoticeId,
   QuickStatus,
   ReadMode,
   Requester,
@@ -159,12 +161,28 @@ export class ReplicaService implements Requests {
     return this.#runner.requests.token
   }
 
+  get executing(): EpochInstance | null {
+    return this.#runner.requests.executing
+  }
+
+  hasExecuted(instance: EpochInstance): boolean {
+    return this.#runner.requests.hasExecuted(instance)
+  }
+
   get ageMs(): number | null {
     return this.#runner.requests.ageMs
   }
 
   broadcast(notice: Uint8Array): boolean {
     return this.#runner.shared.notices.broadcast(notice)
+  }
+
+  get lastNotice(): NoticeId | null {
+    return this.#runner.shared.notices.last
+  }
+
+  hasNotice(id: NoticeId): boolean {
+    return this.#runner.shared.notices.has(id)
   }
 
   onBroadcast(listener: BroadcastListener, onLoss: LossListener = () => {}, onRemoval = () => {}): () => void {

@@ -13,6 +13,7 @@ import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { LATEST_FORMAT } from '../../store/base/format.ts'
+import type { ChannelKind } from '../../store/encoding/message-command.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
 import { localKeys } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
@@ -28,9 +29,11 @@ import { endExec, endWatch } from './commands/transactions.ts'
 import { CLOSE_MS, type ClientSocket, closeGracefully, RedisConnection } from './connection/connection.ts'
 import { Requesters } from './connection/requesters.ts'
 import type { Port } from './planning/call.ts'
-import { Channels } from './pubsub/channels.ts'
+import { Channels, OWN, type Source } from './pubsub/channels.ts'
+import { ClusterCounts } from './pubsub/cluster-counts.ts'
+import { Deliveries } from './pubsub/deliveries.ts'
 import { KeyspaceEvents } from './pubsub/keyspace.ts'
-import { atHost, atHostOf, Notices } from './pubsub/notices.ts'
+import { atHost, atHostOf, type NoticeListener, Notices, type Responses } from './pubsub/notices.ts'
 import { partsOf } from './resp/address.ts'
 import { prepareLua } from './scripting/lua.ts'
 import { ScriptCache } from './scripting/script-cache.ts'
@@ -135,6 +138,8 @@ export class RedisPort implements Port, RedisServer {
   readonly table = TABLE
   readonly store: Port['store']
   readonly channels: Channels
+  readonly deliveries: Deliveries
+  readonly counts: ClusterCounts
   readonly scripts = new ScriptCache()
   readonly waiters: BlockedClients
   readonly putBacks: PutBacks
@@ -188,7 +193,13 @@ export class RedisPort implements Port, RedisServer {
     this.waiters = new BlockedClients(replica, runtime)
     this.putBacks = new PutBacks(replica, runtime, logger)
     this.#advertise = advertise
-    this.#notices = new Notices(replica, this.channels, (words) => this.#respond(words), runtime)
+    this.#notices = new Notices(replica, this.#noticeListener, runtime)
+    this.counts = new ClusterCounts(replica, runtime, this.channels, this.#notices)
+    const lost = (source: Source) => {
+      const clients = this.channels.disconnect(source)
+      if (clients > 0) this.#warn({ clients }, 'disconnected subscribers: this replica has skipped messages')
+    }
+    this.deliveries = new Deliveries(replica, runtime, this.channels, () => this.#flush(), lost)
     this.masterName = options.masterName ?? 'mymaster'
     this.#switches = new MasterSwitches(this, options.singleMaster ?? false)
     this.host = host
@@ -273,6 +284,7 @@ export class RedisPort implements Port, RedisServer {
     const { replica } = this
     const keys = localKeys(replica)
     if (keys !== null) keys.profiler.now = () => this.runtime.now()
+    keys?.messages.listeners.add(this.deliveries)
     this.#endFlush = replica.onTurn(() => {
       this.#flush()
       this.statistics.sample(replica)
@@ -283,6 +295,7 @@ export class RedisPort implements Port, RedisServer {
     })
     replica.drain.ports.add(this)
     const onLoss = (peer: number, hasEnded: boolean) => {
+      this.counts.recount(peer)
       const clients = this.channels.disconnect('published', hasEnded ? peer : null)
       if (clients > 0) this.#warn({ peer, clients }, 'disconnected subscribers: messages from a peer may be lost')
     }
@@ -308,6 +321,9 @@ export class RedisPort implements Port, RedisServer {
     this.#keyspace.close()
     this.#endFlush()
     this.#flush()
+    localKeys(this.replica)?.messages.listeners.delete(this.deliveries)
+    this.deliveries.close()
+    this.counts.close()
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     for (const connection of this.#connections.values()) connection.leave(CLOSE_MS)
     this.#endHandshakes()
@@ -321,6 +337,7 @@ export class RedisPort implements Port, RedisServer {
     // The client may have disconnected while its password was being checked.
     if (!this.#connections.has(session)) return
     session.principal = principal
+    for (const pattern of session.patterns) this.channels.markChanged('patterns', pattern)
     session.unsubscribe()
     if (principal.isValid) {
       session.unsubscribe = this.accounts.onInvalidated(principal, () => session.wire.close())
@@ -328,19 +345,29 @@ export class RedisPort implements Port, RedisServer {
     } else if (!this.#unauthenticated.has(session)) this.#unauthenticated.add(session, partsOf(session.address)[0])
   }
 
-  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number | null {
-    if (!this.#notices.publish(kind, channel, message)) return null
-    return this.channels.publish(kind, channel, message)
+  publish(session: RedisSession, kind: ChannelKind, channel: Buffer, payload: Buffer): number | null {
+    const message = { kind, channel, payload, about: channel, from: OWN }
+    if (!this.#notices.publish(message, session.lastInstance)) return null
+    session.lastNotice = this.replica.lastNotice
+    return this.deliveries.plain(message, session.lastInstance) + this.counts.elsewhere(kind, channel)
   }
 
-  query(members: readonly number[], words: readonly string[], done: (responses: string[][]) => void): void {
+  query(members: readonly number[], words: readonly string[], done: (responses: Responses) => void): void {
     this.#notices.query(members, words, done)
   }
 
-  /** Responds to the {@link query} of another member. */
-  #respond([topic, ...words]: readonly string[]): readonly string[] {
-    if (topic === 'clients') return applyToClients(this, JSON.parse(words[0] ?? ''), null)
-    return topic === 'subscribers' ? subscriberCounts(this.channels, words) : []
+  readonly #noticeListener: NoticeListener = {
+    heard: (from) => this.counts.heard(from),
+    published: (message, instance) => this.deliveries.plain(message, instance),
+    counted: (from, subscriptions) => this.counts.received(from, subscriptions),
+    askedForCounts: (from, isNew) => {
+      if (isNew) this.counts.forget(from)
+      this.channels.markAllChanged()
+    },
+    respond: ([topic, ...words]) => {
+      if (topic === 'clients') return applyToClients(this, JSON.parse(words[0] ?? ''), null)
+      return topic === 'subscribers' ? subscriberCounts(this.channels, words) : []
+    },
   }
 
   /** Serves a new connection, or refuses it if there are too many. */
@@ -379,7 +406,9 @@ export class RedisPort implements Port, RedisServer {
       this.#connections.delete(session)
       this.#unauthenticated.delete(session)
       this.channels.leave(session)
+      this.deliveries.leave(session)
       this.listeners.delete(session)
+      this.#announceCounts()
     })
   }
 
@@ -403,11 +432,17 @@ export class RedisPort implements Port, RedisServer {
     this.#logger.warn(fields, message)
   }
 
+  #announceCounts(): void {
+    if (this.store.format.deliversMessages) this.counts.announce()
+  }
+
   /** Sends the replies of this turn, in one write per connection. */
   #flush(): void {
     this.accounts.refresh()
     this.#switches.refresh()
     this.#keyspace.refresh()
+    this.deliveries.deliver()
+    this.#announceCounts()
     const written = this.#written
     this.#written = []
     for (const connection of written) connection.flush()

@@ -1,6 +1,6 @@
 import { OUTAGE_SILENCE_MS } from '../../consensus/node/base/requests.ts'
 import type { Port } from './planning/call.ts'
-import { SWITCHED } from './pubsub/channels.ts'
+import { OWN, SWITCHED } from './pubsub/channels.ts'
 import { partsOf } from './resp/address.ts'
 import type { RedisSession } from './state/session.ts'
 
@@ -55,6 +55,6 @@ export class MasterSwitches {
       const words = [from, to].flatMap((id) => partsOf(this.#port.addressOf(id, session)))
       return Buffer.from([masterName, ...words].join(' '))
     }
-    channels.publish('channels', Buffer.from(SWITCHED), message, null)
+    channels.publish({ kind: 'channels', channel: Buffer.from(SWITCHED), payload: message, about: null, from: OWN })
   }
 }

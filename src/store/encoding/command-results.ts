@@ -15,7 +15,7 @@ import { TAG_BYTES, TIME_BYTES } from './commands.ts'
  * A failed transaction has a `u16` payload instead: the index of the failed operation in its branch.
  *
  * A result with the outcome `undeclared` ends with the namespaces that the script lacked, or with none if it needs all
- * keys (`missingScope` in script-command.ts).
+ * keys (`missingScope` in script-command.ts). One with `uncounted` ends with the channels that it lacked.
  */
 export const ResultOutcome = {
   done: 0,
@@ -46,6 +46,8 @@ export const ResultOutcome = {
   staleView: 12,
   /** A script that counts as a read has found a key or field that is due. Resend it with `expiringScript`. */
   due: 13,
+  /** A script has used a count of receivers that it does not carry. The effects are those of `undeclared`. */
+  uncounted: 14,
 } as const
 export type ResultOutcome = (typeof ResultOutcome)[keyof typeof ResultOutcome]
 
@@ -72,7 +74,7 @@ const NO_VALUE = new Uint8Array(0)
  */
 export function readResult(result: Uint8Array): CommandResult {
   const outcome = result[0]
-  if (outcome === undefined || outcome > ResultOutcome.due) throw malformed()
+  if (outcome === undefined || outcome > ResultOutcome.uncounted) throw malformed()
   return { outcome: outcome as ResultOutcome, value: result.length === 1 ? NO_VALUE : result.subarray(1) }
 }
 
@@ -166,9 +168,8 @@ export function remainingMs(result: CommandResult): number | null {
 
 /** Whether a script was rolled back and must be resent in another form. */
 export function isHalted(outcome: ResultOutcome): boolean {
-  return (
-    outcome === ResultOutcome.undeclared || outcome === ResultOutcome.unknownScript || outcome === ResultOutcome.due
-  )
+  const { undeclared, unknownScript, due, uncounted } = ResultOutcome
+  return outcome === undeclared || outcome === unknownScript || outcome === due || outcome === uncounted
 }
 
 /** Whether a command failed for a reason other than an unmet condition. */
@@ -186,6 +187,9 @@ export function failureOf(outcome: ResultOutcome, where = ''): CommandError | nu
   return code === undefined ? null : new CommandError(code, 'refused', `${why}${where}`)
 }
 
+const UNCOUNTED =
+  'the script uses the result of PUBLISH for channels that cannot be predicted, and there are too many subscriptions'
+
 const FAILURES: { readonly [outcome in ResultOutcome]?: readonly [code: ErrorCode, why: string] } = {
   [ResultOutcome.notCounter]: [ErrorCode.notCounter, 'the value is not an integer, or the sum exceeds ±(2^53-1)'],
   [ResultOutcome.overflow]: [ErrorCode.notCounter, 'the sum overflows 64 bits'],
@@ -194,6 +198,7 @@ const FAILURES: { readonly [outcome in ResultOutcome]?: readonly [code: ErrorCod
   [ResultOutcome.invalid]: [ErrorCode.badCommand, 'the command cannot be applied'],
   [ResultOutcome.unknownScript]: [ErrorCode.badCommand, 'script not found in the script cache'],
   [ResultOutcome.due]: [ErrorCode.busy, 'the script accessed a key that has just expired'],
+  [ResultOutcome.uncounted]: [ErrorCode.tooLarge, UNCOUNTED],
   [ResultOutcome.noTime]: [ErrorCode.clock, 'agreed time is unknown on this replica'],
   [ResultOutcome.wrongType]: [ErrorCode.wrongType, 'the key holds a collection, not a string'],
 }

@@ -12,6 +12,8 @@ export type ScriptInput = Pick<Script, 'keys' | 'args' | 'database'>
 export interface ScriptCall {
   readonly input: ScriptInput
   readonly scopes: ScriptScopes
+  /** Builds `Script.receivers`, and learns from a result with the outcome `uncounted`; null below format 17. */
+  readonly receivers: { encode(): Uint8Array; learn(missing: Uint8Array): boolean } | null
 }
 
 /** Only this many of the first keys, and of the first arguments, can be the source of a namespace. */

@@ -36,6 +36,10 @@ export function fakeMember(id: number, client = ''): FakeMember {
 
 /** A fake replica for front ends that need no cluster: it reports what a test sets, and executes every command. */
 export class FakeRequests implements Requests {
+  readonly executing = null
+  readonly lastNotice = null
+  readonly hasExecuted = () => true
+  readonly hasNotice = () => true
   readonly drain = new Drain()
   readonly maxAllowances = new MaxAllowances()
   id: number | null

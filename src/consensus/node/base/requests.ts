@@ -1,6 +1,7 @@
 import { EpaxosError, ErrorCode, type Outcome } from '../../../core/base/errors.ts'
 import type { InstanceId } from '../../../core/engine/engine.ts'
 import type { ClusterVersion } from '../../../core/protocol/cluster-version.ts'
+import type { Notice } from '../../../core/protocol/messages.ts'
 import type { Consistency } from '../../codec/client-messages.ts'
 import type { StreamPlace } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
@@ -165,6 +166,14 @@ export type ReadMode = Consistency | 'ordered' | 'local'
 
 /** The staleness bound of `local` reads. It exceeds the age that the state of an idle, healthy replica reaches. */
 export const MAX_LOCAL_AGE_MS = 2000
+
+/** An instance, with the epoch to which its row and slot refer. */
+export interface EpochInstance extends InstanceId {
+  readonly epoch: number
+}
+
+/** A notice: the id of the member that has broadcast it, the start of that member's process, and its number there. */
+export type NoticeId = Pick<Notice, 'origin' | 'start' | 'number'>
 
 /** The contents of a backup file. */
 export interface Backup {
@@ -345,6 +354,12 @@ export interface Requests {
    */
   readonly token: string
 
+  /** The instance whose command the state machine is applying; null outside of one. */
+  readonly executing: EpochInstance | null
+
+  /** Whether the local state includes an instance. It includes all that have executed in earlier epochs. */
+  hasExecuted(instance: EpochInstance): boolean
+
   /**
    * The staleness bound: the local state may lack writes that were acknowledged in the last `ageMs` ms. Null if
    * unknown.
@@ -402,6 +417,12 @@ export interface Requests {
    * or removed replica has announced its last notice.
    */
   broadcast(notice: Uint8Array): boolean
+
+  /** The last notice that this replica has broadcast; null if it has none, or may not send yet. */
+  readonly lastNotice: NoticeId | null
+
+  /** Whether a notice will not be delivered here any more: it was, or it is lost, or it is this member's own. */
+  hasNotice(id: NoticeId): boolean
 
   /**
    * Calls `listener` with each notice that other members {@link broadcast}. The bytes are read-only. Calls `onLoss`

@@ -18,6 +18,7 @@ import { canPropose, DISK_FULL, type NotReady } from '../base/not-ready.ts'
 import {
   ANY_REQUESTER,
   type Consistency,
+  type EpochInstance,
   type GroupResponse,
   MAX_LOCAL_AGE_MS,
   notReadyRefusal,
@@ -218,6 +219,17 @@ export class ClientRequests {
       frontier[row] = Math.max(frontier[row] as number, slot)
     }
     return encodeToken({ clusterId, epoch }, frontier)
+  }
+
+  get executing(): EpochInstance | null {
+    const serving = this.#serving
+    const instance = serving?.executor.unfinished
+    return instance ? { epoch: serving.epoch, row: instance.row, slot: instance.slot } : null
+  }
+
+  hasExecuted({ epoch, row, slot }: EpochInstance): boolean {
+    const serving = this.#serving
+    return serving !== null && (epoch === serving.epoch ? serving.core.executed.has(row, slot) : epoch < serving.epoch)
   }
 
   get ageMs(): number | null {

@@ -1,7 +1,7 @@
 import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import { MessageType, type Notice, type NoticePosition, type NoticeStatus } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
-import type { BroadcastListener, LossListener } from '../base/requests.ts'
+import type { BroadcastListener, LossListener, NoticeId } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import { NoticeLog } from './notice-log.ts'
@@ -134,6 +134,20 @@ export class NoticeExchange implements TurnPart {
     this.#evict()
     this.#arm()
     return true
+  }
+
+  /** See `Requests.lastNotice`. */
+  get last(): NoticeId | null {
+    const { start, last } = this.#own
+    return start === 0 || last === 0 ? null : { origin: (this.#host as NoticeHost).id, start, number: last }
+  }
+
+  /** See `Requests.hasNotice`. */
+  has({ origin, start, number }: NoticeId): boolean {
+    const host = this.#host
+    if (host === null || origin === host.id || rowOf(host.members, origin) < 0) return true
+    const log = this.#logs.get(origin)
+    return log !== undefined && (log.start === start ? log.last >= number : log.start > start)
   }
 
   /** Announces that this process broadcasts nothing more, so that its restart or removal is not reported as a loss. */

@@ -30,7 +30,7 @@ function everywhere(call: RedisCall, request: ClientRequest, reply: (lines: stri
     isAlone: true,
     wait: (done) =>
       port.query(members, ['clients', JSON.stringify(request)], (responses) => {
-        remote = responses.flat()
+        remote = [...responses.values()].flat()
         done()
       }),
   }

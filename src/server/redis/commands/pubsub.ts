@@ -1,11 +1,12 @@
 import { effortOf, matches } from '../../../store/base/glob.ts'
 import { reads } from '../../../store/commands/handler/key-specs.ts'
 import { checkedName } from '../../../store/commands/keys/whole-databases.ts'
+import { type ChannelKind, publishCommand } from '../../../store/encoding/message-command.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role, type Roles } from '../../../store/encoding/roles.ts'
 import type { CommandGroup, RedisCall } from '../planning/call.ts'
 import { checkChannel } from '../planning/permission.ts'
-import { alone, type Plan, replying } from '../planning/plan.ts'
+import { alone, type Plan, replying, writing } from '../planning/plan.ts'
 import { container, define } from '../planning/table.ts'
 import { type Channels, costOf, KINDS, type SubscriptionKind } from '../pubsub/channels.ts'
 import { MAX_NOTICE_PAYLOAD_BYTES } from '../pubsub/notices.ts'
@@ -128,21 +129,37 @@ function confirm(out: RespWriter, word: string, name: string | null, count: numb
   out.integer(count)
 }
 
-/** The message is sent after all earlier commands have completed, so a subscriber notified of a write can read it. */
-function publish(call: RedisCall, kind: 'channels' | 'shardChannels'): Plan {
-  const [channel, message] = [call.bytes(1), call.bytes(2)]
-  checkMessage(channel, message, call.session.principal.roles)
-  let receivers: number | null | undefined
-  const send = (): number | null => {
-    if (receivers === undefined) receivers = call.port.publish(kind, channel, message)
-    return receivers
+/**
+ * The message follows all earlier commands, so a subscriber that is notified of a write can read it. Behind a write, it
+ * shares the fate of that by going through the log. Otherwise it is sent with the reply.
+ */
+function publish(call: RedisCall, kind: ChannelKind): Plan | null {
+  const [channel, payload] = [call.bytes(1), call.bytes(2)]
+  const { session, port } = call
+  checkMessage(channel, payload, session.principal.roles)
+  const { deliversMessages } = port.store.format
+  if (deliversMessages && call.followsWrite) {
+    if (call.followsUnsent) return null
+    const message = { kind, channel, payload, lane: port.deliveries.laneOf(session), after: session.lastNotice }
+    const plan = writing([publishCommand(message)], (out) => out.integer(port.counts.receivers(kind, channel)))
+    return { ...plan, isLong: true }
   }
-  const plan = replying((out) => {
+  session.unsent = call
+  let reply: number | string | undefined
+  const send = (): number | string => {
+    if (session.unsent === call) session.unsent = null
+    // The message of a transaction that was applied must not be refused.
+    const notReady = (call.isQueued && call.followsWrite) || port.replica.isChanging ? null : port.replica.notReady
+    if (notReady !== null) session.wire.disconnectIfRefusing()
+    reply ??= notReady?.text ?? port.publish(session, kind, channel, payload) ?? 'shutting down'
+    return reply
+  }
+  const write = (out: RespWriter) => {
     const count = send()
-    if (count === null) out.error('LOADING the replica is shutting down')
+    if (typeof count === 'string') out.error(`LOADING the replica is not ready: ${count}`)
     else out.integer(count)
-  })
-  return call.isQueued ? { ...plan, publish: send } : plan
+  }
+  return { operations: [], reads: true, reply: write, isLong: true, publish: send, leadsWrites: deliversMessages }
 }
 
 /** Throws a `ReplyError` if a user with these roles cannot publish the message. */
@@ -210,14 +227,20 @@ function counting(
     isAlone: true,
     wait: (done) =>
       port.query(port.others, ['subscribers', ...query], (responses) => {
-        for (const pairs of [subscriberCounts(port.channels, query), ...responses]) add(pairs)
+        for (const pairs of [subscriberCounts(port.channels, query), ...responses.values()]) add(pairs)
+        // A member behind a cut link, or one that is slow to respond, has the counts that it has announced.
+        for (const [id, audience] of port.counts.audiences())
+          if (!responses.has(id)) add(subscriberCounts(audience, query))
         done()
       }),
   }
 }
 
-/** Returns `NAME COUNT` pairs of this replica, for the query `KIND all` or `KIND of NAME…`. */
-export function subscriberCounts(channels: Channels, [kindName, which, ...wanted]: readonly string[]): string[] {
+/** Returns `NAME COUNT` pairs of one replica, for the query `KIND all` or `KIND of NAME…`. */
+export function subscriberCounts(
+  channels: Pick<Channels, 'names' | 'count'>,
+  [kindName, which, ...wanted]: readonly string[],
+): string[] {
   const kind = KINDS.find((known) => known === kindName)
   if (kind === undefined) return []
   const chosen = which === 'all' ? [...channels.names(kind)] : wanted

@@ -112,8 +112,9 @@ export class RedisConnection implements Wire {
   readonly #parser: Parser
   readonly #output: Output
   readonly #recorder: CallRecorder
-  /** The contexts for the first command of a group, and for the others. */
+  /** The contexts for the first command of a group, for those behind a write, and for the others. */
   readonly #first: CallContext
+  readonly #behindWrite: CallContext
   readonly #other: CallContext
   readonly #pipeline: Pipeline
   /** The next command, if it cannot be planned until the earlier ones have their replies. */
@@ -162,8 +163,9 @@ export class RedisConnection implements Wire {
     this.#parser = new Parser(this.#budget.smallBytes)
     this.#output = new Output(socket, () => this.#count())
     this.#recorder = new CallRecorder(port, this.session, options.out)
-    this.#first = { session: this.session, port, isFirst: true, isQueued: false }
+    this.#first = { session: this.session, port, isFirst: true, isQueued: false, followsWrite: false }
     this.#other = { ...this.#first, isFirst: false }
+    this.#behindWrite = { ...this.#other, followsWrite: true }
     this.#pipeline = new Pipeline(port, this.#account, {
       repliesAtOnce: ({ isLong }) => this.#mayReply && !isLong,
       responded: (flight) => this.#onResponse(flight),
@@ -370,7 +372,7 @@ export class RedisConnection implements Wire {
     return !this.#parser.isEmpty || this.#pendingArgs !== null
   }
 
-  #disconnectIfRefusing(): void {
+  disconnectIfRefusing(): void {
     const check = () => {
       this.#disconnectTimer = null
       const { id, forWrites } = this.#options.port.replica
@@ -644,7 +646,7 @@ export class RedisConnection implements Wire {
     if (args === null) return null
     if (this.#parser.size > this.#budget.smallBytes) this.#account.uploaded()
     const call = new PendingCall()
-    const context = isFirst ? this.#first : this.#other
+    const context = isFirst ? this.#first : group.writes || this.#pipeline.hasWrites ? this.#behindWrite : this.#other
     const plan = args === SKIPPED ? NO_REPLY : planOf(args, this.#parser.isTooLong, context, call)
     if (plan !== null) this.#recorder.enqueue(call)
     if (plan?.operations.length === 0) for (const { length } of args) group.argumentBytes += length
@@ -687,7 +689,7 @@ export class RedisConnection implements Wire {
     // A write that was not applied gets no reply in an outage, so that its client sends it elsewhere.
     if (this.#pipeline.isSettling && response !== null && response.outcome !== 'done') return this.hangUp()
     if (flight.isRetried) return this.#pipeline.end({ plans: group.plans, reason: 'step' })
-    if (response?.outcome === 'refused' && ELSEWHERE.includes(response.code)) this.#disconnectIfRefusing()
+    if (response?.outcome === 'refused' && ELSEWHERE.includes(response.code)) this.disconnectIfRefusing()
     const isLost =
       response?.outcome === 'refused' ? response.code === ErrorCode.timeout : response?.outcome === 'unknown'
     // Clients recover from a closed connection, whereas an error that they do not know ends some workers.

@@ -330,11 +330,12 @@ export class Pipeline {
     this.retries.cancel()
     this.#account.flow.cancel()
     this.#closeStream()
-    const flights = this.#flights.splice(0)
+    const [flights, { hasWrites }] = [this.#flights.splice(0), this]
     for (const flight of flights) {
       this.#count(flight, -1)
       this.#undelivered.add(flight)
     }
+    if (hasWrites) for (const { group } of flights) this.#listener.guard(() => group.publishLeading())
     // The cause of the abort may be a result that cannot be decoded.
     for (const flight of flights) this.#listener.guard(() => flight.publish())
     this.#undelivered.putBackIfEnded()

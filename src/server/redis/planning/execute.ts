@@ -43,6 +43,7 @@ export function planOf(args: Args, isTooLong: boolean, context: CallContext, pen
     }
     if (command.flags.includes('no_multi')) throw new RedisError('ERR Command not allowed inside a transaction')
     queue.add(args, command.data === null, slot)
+    queue.onlyPublishes &&= command.name === 'publish' || command.name === 'spublish'
     pending.command = null
     return QUEUED
   } catch (error) {

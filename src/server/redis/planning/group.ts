@@ -22,6 +22,7 @@ import {
   missingScope,
   type Scope,
   TextForm,
+  withReceivers,
   withScope,
   withText,
 } from '../../../store/encoding/script-command.ts'
@@ -48,14 +49,19 @@ const MAX_STALE_VIEWS = 3
 const NONE: readonly CommandResult[] = []
 
 /** With these outcomes, a script has had no effect, and neither has its transaction. */
-const NOT_RUN: readonly number[] = [ResultOutcome.undeclared, ResultOutcome.unknownScript, ResultOutcome.noTime]
+const NOT_RUN: readonly number[] = [
+  ResultOutcome.undeclared,
+  ResultOutcome.unknownScript,
+  ResultOutcome.noTime,
+  ResultOutcome.uncounted,
+]
 
 /** The plans of a group that have no reply yet. They must run before any later command. */
 export interface FollowUp {
   readonly plans: readonly Plan[]
   /**
    * - `step`: the first plan is the next step of its command, or has not run.
-   * - `scope`: it is a script that has accessed an undeclared key.
+   * - `scope`: it is a script that has accessed an undeclared key, or used a count of receivers that it lacked.
    * - `reads`: all are reads, and the first has no result: it did not fit, took too long, or would be out of order.
    */
   readonly reason: 'step' | 'scope' | 'reads'
@@ -98,6 +104,7 @@ export class PlanGroup {
   #planBytes = 0
   #reads = true
   #isLong = false
+  #leadsWrites = false
   /** Each operation of the first plan is a store command of its own: see {@link Plan.isDivisible}. */
   #isDivided = false
   /** Whether a transaction depends on watched keys, so that its reads go through the log on a LAN too. */
@@ -166,7 +173,8 @@ export class PlanGroup {
    */
   add(plan: Plan, principal: Principal | null): boolean {
     if ((plan.isAlone || plan.leadsReads) && !this.isEmpty) return false
-    if (!plan.reads && (this.isRepeat || this.holdsWrites || this.plans[0]?.leadsReads)) return false
+    if (!plan.reads && (this.isRepeat || this.holdsWrites || this.#leadsWrites || this.plans[0]?.leadsReads))
+      return false
     const command = commandOf(plan)
     // The follow-up plan will need a principal.
     if (plan.next !== undefined) this.principal = principal
@@ -197,6 +205,7 @@ export class PlanGroup {
     this.work += COMMAND_WORK
     this.#planBytes += PLAN_BYTES + (plan.extraBytes ?? 0)
     this.hasPops ||= plan.isPop === true
+    this.#leadsWrites ||= plan.leadsWrites === true
     this.#isLong ||= plan.isLong === true
     return true
   }
@@ -234,6 +243,11 @@ export class PlanGroup {
       const { outcome, results } = resultsOf(plan, result)
       if (outcome === ResultOutcome.done && !NOT_RUN.includes(result[0] as number)) plan.publish(results)
     }
+  }
+
+  /** The client gets no replies, and a later write may be applied: sends the messages that precede it. */
+  publishLeading(): void {
+    for (const plan of this.plans) if (plan.leadsWrites) plan.publish?.(NONE)
   }
 
   /** Yields each plan that has a store command, with a reader that is at its result. */
@@ -388,7 +402,9 @@ function widened(plan: Plan, scope: Scope): Plan {
   if (scripts === undefined) return plan
   const operations = plan.operations.map((command, at) => {
     const script = scripts[at]
-    return script ? withScope(withScope(command, scope), script.scopes.predict(script.input)) : command
+    if (!script) return command
+    const counted = script.receivers === null ? command : withReceivers(command, script.receivers.encode())
+    return withScope(withScope(counted, scope), script.scopes.predict(script.input))
   })
   try {
     return asOne({ ...plan, operations })
@@ -415,6 +431,13 @@ export function write(plan: Plan, result: Uint8Array, out: RespWriter, profile?:
     const script = plan.scripts?.[isOne ? 0 : readTransactionResult(result).failedAt]
     script?.scopes.learn(script.input, missing, retries === LAST_RETRY)
     return widened({ ...plan, retries }, retries < LAST_RETRY ? missing : 'everything')
+  }
+  if (result[0] === ResultOutcome.uncounted) {
+    const script = plan.scripts?.[isOne ? 0 : readTransactionResult(result).failedAt]
+    const mayRepeat = script?.receivers?.learn(result.subarray(isOne ? 1 : 3))
+    if (mayRepeat) return widened({ ...plan, retries: (plan.retries ?? 0) + 1 }, [])
+    fail(plan, failed(ResultOutcome.uncounted), out)
+    return null
   }
   if (result[0] === ResultOutcome.unknownScript) {
     const next = withTexts(plan)

@@ -1,6 +1,8 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
 import type { Account, MemoryBudget } from '../../../consensus/node/flow/memory-budget.ts'
+import { latin1 } from '../../../core/base/bytes.ts'
 import { effortOf, matches } from '../../../store/base/glob.ts'
+import type { ChannelKind } from '../../../store/encoding/message-command.ts'
 import { type RespVersion, RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { Role } from '../../../store/encoding/roles.ts'
 import { COST_BYTES, MAX_NAME_BYTES } from '../resp/parser.ts'
@@ -40,32 +42,64 @@ const TURN_MS = 50
 const MAX_WAITING_BYTES = 32 << 20
 
 /** Stands for this replica as the origin of a message. */
-const OWN = -1
+export const OWN = -1
 
-interface Message {
-  readonly kind: 'channels' | 'shardChannels'
-  readonly channel: Buffer
-  readonly payload: Payload
+/** Where messages come from: `PUBLISH`, or the changes of keys. */
+export type Source = 'published' | 'keyspace'
+
+export interface Message<Bytes extends Uint8Array = Buffer> {
+  readonly kind: ChannelKind
+  readonly channel: Bytes
+  /** A function is called for each subscriber. */
+  readonly payload: Bytes | ((session: RedisSession) => Buffer)
+  /** Only the subscribers that may read this key get the message; null for all. */
   readonly about: Uint8Array | null
-  /** The id of the member at which it was published, or {@link OWN}. */
+  /** The id of the member whose earlier messages it follows, or {@link OWN}. */
   readonly from: number
+}
+
+interface Delivery {
+  message: Message
   /** The patterns that are left if the delivery was interrupted; otherwise null. */
   patterns: IterableIterator<[string, Set<RedisSession>]> | null
 }
 
-function bytesOf({ channel, payload, about }: Message): number {
+/** A name whose count the other members do not have yet. */
+interface Changed {
+  readonly kind: SubscriptionKind
+  readonly name: string
+  /** They have no count of it at all. */
+  readonly isNew: boolean
+}
+
+const NO_SESSIONS: ReadonlySet<RedisSession> = new Set()
+
+/** The memory of a message that waits. */
+export function bytesOf({ channel, payload, about }: Message<Uint8Array>): number {
   return 4 * COST_BYTES + channel.length + payload.length + (about?.length ?? 0)
+}
+
+export function copyOf({ kind, channel: given, payload, about, from }: Message<Uint8Array>): Message {
+  const channel = Buffer.from(given)
+  return {
+    kind,
+    channel,
+    payload: typeof payload === 'function' ? payload : Buffer.from(payload),
+    about: about === given ? channel : about && Buffer.from(about),
+    from,
+  }
 }
 
 function receives({ isClosing, gaps, principal }: RedisSession, about: Uint8Array | null, from = OWN): boolean {
   return !isClosing && gaps?.has(from) !== true && (about === null || principal.roles.has(Role.read, about))
 }
 
-type Payload = Buffer | ((session: RedisSession) => Buffer)
 type Writer = (out: RespWriter, message: Buffer) => void
 
 /** The pub/sub subscriptions of this replica's clients. Names are Latin-1 strings: one character per byte. */
 export class Channels {
+  /** The names whose counts have changed, oldest first. `ClusterCounts` removes those that it announces. */
+  readonly changed: Map<string, Changed> = new Map()
   readonly #listeners = {
     channels: new Map<string, Set<RedisSession>>(),
     patterns: new Map<string, Set<RedisSession>>(),
@@ -83,7 +117,7 @@ export class Channels {
   /** The time that deliveries have taken in this turn, in ms; null before the first one. */
   #spentMs: number | null = null
   /** The messages that wait for a later turn, in order. */
-  readonly #waiting = new Set<Message>()
+  readonly #waiting = new Set<Delivery>()
   readonly #waitingMemory: Account
 
   /** @param flush sends what was delivered in a later turn */
@@ -121,6 +155,7 @@ export class Channels {
     session[kind].add(name)
     session.subscriptionCost += costOf(kind, name)
     const listeners = this.#listeners[kind].get(name)
+    this.markChanged(kind, name, listeners === undefined)
     if (listeners !== undefined) listeners.add(session)
     else {
       this.#listeners[kind].set(name, new Set([session]))
@@ -135,9 +170,20 @@ export class Channels {
     session.subscriptionCost -= costOf(kind, name)
     const listeners = this.#listeners[kind].get(name) as Set<RedisSession>
     listeners.delete(session)
+    this.markChanged(kind, name)
     if (listeners.size > 0) return
+    if (this.changed.get(`${kind} ${name}`)?.isNew) this.changed.delete(`${kind} ${name}`)
     this.#listeners[kind].delete(name)
     if (kind === 'patterns') this.#patternCost -= costOf(kind, name)
+  }
+
+  markChanged(kind: SubscriptionKind, name: string, isNew = false): void {
+    const id = `${kind} ${name}`
+    if (!this.changed.has(id)) this.changed.set(id, { kind, name, isNew })
+  }
+
+  markAllChanged(): void {
+    for (const kind of KINDS) for (const name of this.names(kind)) this.markChanged(kind, name)
   }
 
   /** Removes all subscriptions of a client that has disconnected or sent `RESET`. */
@@ -154,7 +200,7 @@ export class Channels {
    * @param ended the id of the member whose process has ended, if that is the cause. The commands in flight then
    *   finish, for clients that subscribe on a shared connection, and only that member's messages are withheld.
    */
-  disconnect(source: 'published' | 'keyspace' | number, ended: number | null = null): number {
+  disconnect(source: Source | number, ended: number | null = null): number {
     let count = 0
     for (const kind of KINDS) {
       for (const [name, sessions] of this.#listeners[kind]) {
@@ -190,94 +236,92 @@ export class Channels {
     return this.#listeners[kind].keys()
   }
 
-  count(kind: SubscriptionKind, name: string): number {
-    return this.#listeners[kind].get(name)?.size ?? 0
+  subscribers(kind: SubscriptionKind, name: string): ReadonlySet<RedisSession> {
+    return this.#listeners[kind].get(name) ?? NO_SESSIONS
   }
 
-  /** What {@link publish} would return now. Counting takes from the time for deliveries, since it is as costly. */
-  receivers(kind: Message['kind'], channel: Buffer): number {
-    if (channel.length > MAX_NAME_BYTES) return 0
-    const name = channel.toString('latin1')
-    if ((this.#spentMs ?? 0) >= TURN_MS) return this.count(kind, name)
-    return this.#timed(() => {
-      const listeners = [this.#listeners[kind].get(name) ?? []]
-      for (const [pattern, sessions] of kind === 'channels' ? this.#listeners.patterns : []) {
-        if (matches(Buffer.from(pattern, 'latin1'), channel)) listeners.push(sessions)
-      }
-      let count = 0
-      for (const sessions of listeners) for (const session of sessions) if (receives(session, channel)) count++
-      return count
-    })
+  count(kind: SubscriptionKind, name: string): number {
+    return this.subscribers(kind, name).size
+  }
+
+  /** False if the message has certainly no receiver. It matches no patterns. */
+  mayReceive({ kind, channel }: Message<Uint8Array>): boolean {
+    const { patterns, [kind]: named } = this.#listeners
+    return (kind === 'channels' && patterns.size > 0) || (named.size > 0 && named.has(latin1(channel)))
+  }
+
+  /** What {@link publish} would return now. */
+  receivers(kind: ChannelKind, channel: Buffer): number {
+    if (channel.length > MAX_NAME_BYTES || this.isEmpty) return 0
+    const listeners = [this.subscribers(kind, latin1(channel)), ...(this.#matching(kind, channel) ?? [])]
+    let count = 0
+    for (const sessions of listeners) for (const session of sessions) if (receives(session, channel)) count++
+    return count
+  }
+
+  /** The subscribers of each pattern that matches; null if there is no time to find out. */
+  #matching(kind: ChannelKind, channel: Buffer): Set<RedisSession>[] | null {
+    const { patterns } = this.#listeners
+    if (kind !== 'channels' || patterns.size === 0) return []
+    const isMatch = ([pattern]: [string, unknown]) => matches(Buffer.from(pattern, 'latin1'), channel)
+    return this.inTime(() => [...patterns].filter(isMatch).map(([, sessions]) => sessions))
+  }
+
+  /** Disconnects the subscribers that may be receivers of a message, instead of delivering it. */
+  withhold({ kind, channel }: Message): void {
+    this.#disconnect(this.subscribers(kind, latin1(channel)))
+    for (const sessions of this.#matching(kind, channel) ?? this.#listeners.patterns.values())
+      this.#disconnect(sessions)
   }
 
   /**
-   * Delivers a message to the local subscribers that may read `about`; returns the number of deliveries. If `payload`
-   * is a function, it is called for each subscriber. Once deliveries have used up the time of this turn, the message is
-   * copied and waits, and only the subscribers of the channel itself are counted.
-   * @param about the key that the message concerns, by default the channel; null if no permission is required
-   * @param from the id of the member at which it was published, if that is another one
+   * Delivers a message to the local subscribers, and returns the number of deliveries. Once deliveries have used up the
+   * time of this turn, the message is copied and waits, and only the subscribers of the channel itself are counted.
    */
-  publish(
-    kind: Message['kind'],
-    channel: Buffer,
-    payload: Payload,
-    about: Uint8Array | null = channel,
-    from = OWN,
-  ): number {
+  publish(message: Message): number {
+    const { kind, channel } = message
     if (this.#listeners[kind].size + this.#listeners.patterns.size === 0) return 0
-    const given: Message = { kind, channel, payload, about, from, patterns: null }
-    if ((this.#spentMs ?? 0) < TURN_MS) {
-      const count = this.#deliverTimed(given)
-      if (given.patterns === null) return count
-    }
-    const message = {
-      ...given,
-      channel: Buffer.from(channel),
-      payload: typeof payload === 'function' ? payload : Buffer.from(payload),
-      about: about === null ? null : Buffer.from(about),
-    }
+    const delivery: Delivery = { message, patterns: null }
+    const count = this.inTime((startMs) => this.#deliver(delivery, startMs))
+    if (count !== null && delivery.patterns === null) return count
     if (this.#waitingMemory.bytes + bytesOf(message) > MAX_WAITING_BYTES) {
-      this.#disconnect(this.#listeners[kind].get(channel.toString('latin1')) ?? [])
-      // There is no time to find out which patterns match.
-      if (kind === 'channels') for (const sessions of this.#listeners.patterns.values()) this.#disconnect(sessions)
+      this.withhold(message)
       return 0
     }
-    this.#waiting.add(message)
+    delivery.message = copyOf(message)
+    this.#waiting.add(delivery)
     this.#waitingMemory.take(bytesOf(message))
     return this.count(kind, channel.toString('latin1'))
   }
 
-  #deliverTimed(message: Message): number {
-    return this.#timed((startMs) => this.#deliver(message, startMs))
-  }
-
-  #timed(work: (startMs: number) => number): number {
+  /** Runs work in the time for deliveries of this turn, and returns its result; null if that time is used up. */
+  inTime<T>(work: (startMs: number) => T): T | null {
+    if ((this.#spentMs ?? 0) >= TURN_MS) return null
     if (this.#spentMs === null) this.#runtime.soon(() => this.#nextTurn())
     const startMs = this.#runtime.now()
-    const count = work(startMs)
+    const result = work(startMs)
     this.#spentMs = (this.#spentMs ?? 0) + this.#runtime.now() - startMs
-    return count
+    return result
   }
 
   /** Messages are left waiting only if the time of the new turn is used up too, so no later one overtakes them. */
   #nextTurn(): void {
     this.#spentMs = null
     if (this.#waiting.size === 0) return
-    for (const message of this.#waiting) {
-      if ((this.#spentMs ?? 0) >= TURN_MS) break
-      this.#deliverTimed(message)
-      if (message.patterns !== null) break
-      this.#waiting.delete(message)
-      this.#waitingMemory.release(bytesOf(message))
+    for (const delivery of this.#waiting) {
+      if (this.inTime((startMs) => this.#deliver(delivery, startMs)) === null || delivery.patterns !== null) break
+      this.#waiting.delete(delivery)
+      this.#waitingMemory.release(bytesOf(delivery.message))
     }
     this.#flush()
   }
 
-  #deliver(delivery: Message, startMs: number): number {
-    const { kind, channel } = delivery
+  #deliver(delivery: Delivery, startMs: number): number {
+    const { message } = delivery
+    const { kind, channel } = message
     const subscribers = delivery.patterns === null ? this.#listeners[kind].get(channel.toString('latin1')) : []
     const word = kind === 'channels' ? 'message' : 'smessage'
-    let count = this.#push(subscribers, delivery, (out, bytes) => {
+    let count = this.#push(subscribers, message, (out, bytes) => {
       out.push(3)
       out.text(word)
       out.bytes(channel)
@@ -288,7 +332,7 @@ export class Channels {
     for (const [pattern, listeners] of delivery.patterns) {
       const own = Buffer.from(pattern, 'latin1')
       if (matches(own, channel)) {
-        count += this.#push(listeners, delivery, (out, bytes) => {
+        count += this.#push(listeners, message, (out, bytes) => {
           out.push(4)
           out.text('pmessage')
           out.bytes(own)

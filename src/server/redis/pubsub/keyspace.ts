@@ -4,7 +4,7 @@ import type { Logger } from '../../../consensus/node/base/logger.ts'
 import type { Requests } from '../../../consensus/node/base/requests.ts'
 import { askReplica } from '../../../consensus/node/local-calls.ts'
 import { databaseOf } from '../../../store/encoding/databases.ts'
-import type { Channels } from './channels.ts'
+import { type Channels, OWN } from './channels.ts'
 
 /** The delay before the watch is restarted after an error. */
 const RETRY_MS = 1000
@@ -92,12 +92,9 @@ export class KeyspaceEvents {
     const [database, shown] = databaseOf(keyBytes)
     const key = Buffer.from(shown)
     const event = type === 'put' ? 'set' : expired ? 'expired' : 'del'
-    this.#channels.publish(
-      'channels',
-      Buffer.concat([Buffer.from(`__keyspace@${database}__:`), key]),
-      Buffer.from(event),
-      keyBytes,
-    )
-    this.#channels.publish('channels', Buffer.from(`__keyevent@${database}__:${event}`), key, keyBytes)
+    const publish = (channel: Buffer, payload: Buffer) =>
+      this.#channels.publish({ kind: 'channels', channel, payload, about: keyBytes, from: OWN })
+    publish(Buffer.concat([Buffer.from(`__keyspace@${database}__:`), key]), Buffer.from(event))
+    publish(Buffer.from(`__keyevent@${database}__:${event}`), key)
   }
 }

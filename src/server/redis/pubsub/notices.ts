@@ -1,15 +1,17 @@
 import { type Runtime, systemRuntime, type Timer } from '../../../consensus/base/runtime.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../../consensus/node/base/addresses.ts'
 import {
+  type EpochInstance,
   type LossListener,
   MAX_NOTICE_BYTES,
   type Members,
   type Requests,
 } from '../../../consensus/node/base/requests.ts'
+import { CHANNEL_KINDS } from '../../../store/encoding/message-command.ts'
 import { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { partsOf } from '../resp/address.ts'
 import { type Args, Parser } from '../resp/parser.ts'
-import { type Channels, KINDS, type SubscriptionKind } from './channels.ts'
+import type { Message } from './channels.ts'
 
 /** A member that does not respond to a query within this time is left out. */
 const QUERY_TIMEOUT_MS = 500
@@ -29,14 +31,27 @@ export const MAX_NOTICE_PAYLOAD_BYTES = MAX_NOTICE_BYTES - 128
 /** The first byte of every notice of this port, which is a RESP array. */
 const STAR = 0x2a
 
-/** Returns the response to the query of another member. If it throws, there is none. */
-type Responder = (words: readonly string[]) => readonly string[]
+/** The responses to a query, by the ids of their members. */
+export type Responses = Map<number, string[]>
+
+/** Handles the notices of the other members. The bytes are valid only during a call. */
+export interface NoticeListener {
+  /** Called first for each notice. */
+  heard(from: number): void
+  /** @param instance the last one with a message of the same connection */
+  published(message: Message, instance: EpochInstance | null): void
+  counted(from: number, subscriptions: Uint8Array): void
+  /** A member wants all counts of this one. If it `isNew`, the process that has announced its own has ended. */
+  askedForCounts(from: number, isNew: boolean): void
+  /** Returns the response to a query. If it throws, there is none. */
+  respond(words: readonly string[]): readonly string[]
+}
 
 /** A pending query to the other ports. */
 interface PendingQuery {
   /** The chunks so far of each member whose response is not complete, by id. */
   readonly missing: Map<number, string[][]>
-  readonly responses: string[][]
+  readonly responses: Responses
   readonly done: () => void
 }
 
@@ -44,7 +59,9 @@ interface PendingQuery {
  * The broadcasts between the members' Redis ports (`Requests.broadcast`): published messages, addresses and
  * queries. Like a command, a notice is a RESP array:
  *
- * - `publish KIND CHANNEL MESSAGE`
+ * - `publish KIND CHANNEL MESSAGE [EPOCH ROW SLOT]`: a message, and the instance that it follows
+ * - `counts SUBSCRIPTIONS`: the sender's counts that have changed (audience.ts)
+ * - `recount ID|all`: asks a member, or all after a start, for all its counts
  * - `here HOST:PORT [ask]`: the sender's address; with `ask`, the others respond with theirs
  * - `query ID WORD…`
  * - `response ID INDEX more|last WORD…`: one chunk of the response to a query
@@ -56,8 +73,7 @@ export class Notices {
    */
   readonly addresses = new Map<number, string>()
   readonly #replica: Requests
-  readonly #channels: Channels
-  readonly #respond: Responder
+  readonly #listener: NoticeListener
   readonly #runtime: Runtime
   readonly #out = new RespWriter()
   readonly #open = new Map<string, PendingQuery>()
@@ -71,10 +87,9 @@ export class Notices {
   #pause = 1
   #end: () => void = () => {}
 
-  constructor(replica: Requests, channels: Channels, respond: Responder, runtime: Runtime = systemRuntime) {
+  constructor(replica: Requests, listener: NoticeListener, runtime: Runtime = systemRuntime) {
     this.#replica = replica
-    this.#channels = channels
-    this.#respond = respond
+    this.#listener = listener
     this.#runtime = runtime
   }
 
@@ -96,23 +111,38 @@ export class Notices {
   }
 
   /** Returns false if the replica has closed or was removed. */
-  publish(kind: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): boolean {
-    return this.#broadcast(['publish', kind, channel, message])
+  publish({ kind, channel, payload }: Message, instance: EpochInstance | null): boolean {
+    const words = ['publish', kind, channel, payload as Buffer]
+    if (instance !== null) words.push(String(instance.epoch), String(instance.row), String(instance.slot))
+    return this.#broadcast(words)
+  }
+
+  sendCounts(subscriptions: Buffer): void {
+    this.#broadcast(['counts', subscriptions])
+  }
+
+  askForCounts(member: number | 'all'): void {
+    this.#broadcast(['recount', String(member)])
+  }
+
+  /** Announces the address of this port. The other ports respond with theirs. */
+  askForAddresses(): void {
+    this.#broadcast(['here', this.#address, 'ask'])
   }
 
   /**
    * Sends a query to the other members, and calls `done` with the responses of the given ones. It omits a member that
    * is down, or does not respond completely within {@link QUERY_TIMEOUT_MS}. All words have one character per byte.
    */
-  query(members: readonly number[], words: readonly string[], done: (responses: string[][]) => void): void {
+  query(members: readonly number[], words: readonly string[], done: (responses: Responses) => void): void {
     const awaited = this.#others().filter((member) => members.includes(member))
-    if (awaited.length === 0) return done([])
+    if (awaited.length === 0) return done(new Map())
     // Responses are broadcast, so the ID must differ from those of other members, and from those before a restart.
     const id = `${this.#replica.id}.${this.#runtime.wall()}.${++this.#asked}`
     const timer = this.#runtime.after(QUERY_TIMEOUT_MS, () => open.done())
     const open: PendingQuery = {
       missing: new Map(awaited.map((member) => [member, []])),
-      responses: [],
+      responses: new Map(),
       done: () => {
         timer.cancel()
         if (this.#open.delete(id)) done(open.responses)
@@ -142,7 +172,7 @@ export class Notices {
     }
     this.#up = up
     if (this.#checksLeft-- === 0) {
-      this.#broadcast(['here', this.#address, 'ask'])
+      this.askForAddresses()
       this.#checksLeft = this.#pause - 1
       this.#pause = Math.min(2 * this.#pause, MAX_CHECKS)
     }
@@ -168,8 +198,13 @@ export class Notices {
     const [what, first] = args
     if (what === undefined || first === undefined) return
     const word = what.toString()
+    this.#listener.heard(from)
     if (word === 'publish') this.#published(from, args)
-    else if (word === 'here') {
+    else if (word === 'counts') this.#listener.counted(from, first)
+    else if (word === 'recount') {
+      const isNew = first.toString() === 'all'
+      if (isNew || Number(first) === this.#replica.id) this.#listener.askedForCounts(from, isNew)
+    } else if (word === 'here') {
       const member = this.#replica.members().members.find(({ id }) => id === from)
       this.addresses.set(from, atHostOf(first.toString(), member))
       if (args.length > 2) this.#broadcast(['here', this.#address])
@@ -179,16 +214,17 @@ export class Notices {
     } else if (word === 'response') this.#onResponse(from, args)
   }
 
-  #published(from: number, [, kindName, channel, message]: Args): void {
-    const kind = kindOf(kindName)
-    if (kind === null || kind === 'patterns' || channel === undefined || message === undefined) return
-    this.#channels.publish(kind, channel, message, channel, from)
+  #published(from: number, [, kindName, channel, payload, epoch, row, slot]: Args): void {
+    const kind = CHANNEL_KINDS.find((known) => known === kindName?.toString())
+    if (kind === undefined || channel === undefined || payload === undefined) return
+    const instance = slot === undefined ? null : { epoch: Number(epoch), row: Number(row), slot: Number(slot) }
+    this.#listener.published({ kind, channel, payload, about: channel, from }, instance)
   }
 
   #onQuery([, id = '', ...words]: readonly string[]): void {
     let chunk: Buffer[] = []
     let [index, bytes] = [0, 0]
-    for (const word of this.#respond(words)) {
+    for (const word of this.#listener.respond(words)) {
       chunk.push(bytesOf(word))
       bytes += word.length + 16
       if (bytes < PIECE_BYTES) continue
@@ -207,7 +243,7 @@ export class Notices {
     chunks.push(words.map(textOf))
     if (end?.toString() !== 'last') return
     open.missing.delete(from)
-    open.responses.push(chunks.flat())
+    open.responses.set(from, chunks.flat())
     if (open.missing.size === 0) open.done()
   }
 }
@@ -228,10 +264,6 @@ function read(bytes: Uint8Array): Args {
   const parser = new Parser()
   parser.push(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length))
   return parser.next() ?? []
-}
-
-function kindOf(word: Buffer | undefined): SubscriptionKind | null {
-  return KINDS.find((kind) => kind === word?.toString()) ?? null
 }
 
 function bytesOf(word: string): Buffer {

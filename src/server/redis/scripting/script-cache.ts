@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import { ScriptScopes } from '../../../store/scripting/script-scopes.ts'
 import { SCRIPT_ENTRY_BYTES } from '../../../store/scripting/script-texts.ts'
 import { RedisError } from '../resp/errors.ts'
+import { ScriptChannels } from './script-receivers.ts'
 
 /** The size limit of the script cache, in bytes. Clients send the text again after `NOSCRIPT`. */
 const KEPT_BYTES = 32 << 20
@@ -14,10 +15,11 @@ export class CachedScript {
   readonly text: Uint8Array
   /** The script has the `no-writes` flag. */
   readonly isReadOnly: boolean
-  /** The script may publish, which can make writing its reply slow. */
+  /** The script may publish. Below format 17, that can make writing its reply slow. */
   readonly mayPublish: boolean
   /** What the script has needed in order to access undeclared keys. */
   readonly scopes: ScriptScopes = new ScriptScopes()
+  readonly channels: ScriptChannels = new ScriptChannels()
   /** A command has carried the text to the store; later commands send only the SHA-1. */
   isKept = false
 

@@ -20,6 +20,8 @@ export class Queue {
   isBroken = false
   /** The commands have different hash slots, which one of several shards refuses. */
   isCrossSlot = false
+  /** All commands are `PUBLISH` or `SPUBLISH`, so the transaction does not need the store. */
+  onlyPublishes = true
   #slot: number | null = null
   #argumentCount = 0
 

@@ -35,9 +35,10 @@ export interface ScriptInput {
    * the script: see `ScriptAbort`.
    *
    * @param version the RESP version of the reply
+   * @param isUsed false if the script discards the reply
    * @returns the RESP reply, which must stay valid until the next call
    */
-  call(args: Uint8Array[], version: number): Uint8Array
+  call(args: Uint8Array[], version: number, isUsed: boolean): Uint8Array
 }
 
 const NO_COMMAND = Buffer.from('-ERR Please specify at least one argument for this redis lib call\r\n')
@@ -138,7 +139,7 @@ export class ScriptHost {
       memory.spend(arg.length)
       args[index - 1] = arg
     }
-    return count === 0 ? NO_COMMAND : (this.#input as ScriptInput).call(args, this.version)
+    return count === 0 ? NO_COMMAND : (this.#input as ScriptInput).call(args, this.version, stack.usesResults)
   }
 
   #sha1(text: Uint8Array | string): number {

@@ -7,8 +7,9 @@ import { Output } from './output.ts'
 export const Type = { none: -1, nil: 0, boolean: 1, lightUserdata: 2, number: 3, string: 4, table: 5 } as const
 const TYPE_NAMES = ['nil', 'boolean', 'userdata', 'number', 'string', 'table', 'function', 'userdata', 'thread']
 
-/** The layouts that scripts/lua/glue.c asserts: the stack pointers of a state, a value, and a string. */
+/** The layouts that scripts/lua/glue.c asserts: the stack pointers of a state, its call, a value, and a string. */
 const [TOP, BASE] = [8, 12]
+const [CALL, WANTED_RESULTS] = [20, 16]
 const [TYPE_TAG, VALUE_BYTES] = [8, 16]
 const [STRING_LENGTH, STRING_BYTES] = [12, 16]
 
@@ -58,6 +59,11 @@ export class LuaStack {
   /** The number of values on the stack. */
   get size(): number {
     return (this.#word(this.L + TOP) - this.#word(this.L + BASE)) / VALUE_BYTES
+  }
+
+  /** Whether the caller of the running function takes its results, which a call as a statement does not. */
+  get usesResults(): boolean {
+    return this.#word(this.#word(this.L + CALL) + WANTED_RESULTS) !== 0
   }
 
   /** Drops values or pushes nils until the stack has this size. */

@@ -19,7 +19,7 @@ async function switchesAt(site: Site): Promise<string[]> {
   await site.redis().call('SUBSCRIBE', '+switch-master')
   const messages: string[] = []
   const { channels, sessions } = site.port
-  channels.publish = (_kind, _channel, message) =>
+  channels.publish = ({ payload: message }) =>
     messages.push(String(typeof message === 'function' ? [...sessions].map(message)[0] : message))
   return messages
 }

@@ -44,8 +44,16 @@ test('the notification of a long key is matched over several turns, and no later
   const long = `__keyspace@0__:${'k'.repeat(8192)}`
   channels.add('channels', 'news', session)
   for (let i = 1; i <= 12; i++) channels.add('patterns', `__key*${'k'.repeat(i)}*`, session)
-  for (const event of ['set', 'del']) channels.publish('channels', Buffer.from(long), Buffer.from(event))
-  channels.publish('channels', Buffer.from('news'), Buffer.from('later'))
+  const publish = (channel: string, text: string) =>
+    channels.publish({
+      kind: 'channels',
+      channel: Buffer.from(channel),
+      payload: Buffer.from(text),
+      about: null,
+      from: 1,
+    })
+  for (const event of ['set', 'del']) publish(long, event)
+  publish('news', 'later')
   const counts = [received.length]
   for (const turn of turns) {
     turn()

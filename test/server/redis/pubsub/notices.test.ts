@@ -1,12 +1,9 @@
 import { mock } from 'node:test'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { systemRuntime } from '../../../../src/consensus/base/runtime.ts'
 import type { BroadcastListener, Requests } from '../../../../src/consensus/node/base/requests.ts'
 import { OWN_CLUSTER_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
-import { Channels } from '../../../../src/server/redis/pubsub/channels.ts'
 import { Notices } from '../../../../src/server/redis/pubsub/notices.ts'
-import { FakeRequests } from '../../../support/clusters/fake-requests.ts'
 
 const test = suite('notices between Redis ports')
 
@@ -30,11 +27,8 @@ function open(up: Set<number>, hosts = '127.0.0.') {
       return () => {}
     },
   }
-  const notices = new Notices(
-    replica as Requests,
-    new Channels(systemRuntime, new FakeRequests(0).budget, () => {}),
-    ([word]) => JSON.parse(word ?? ''),
-  )
+  const unused = { heard() {}, published() {}, counted() {}, askedForCounts() {} }
+  const notices = new Notices(replica as Requests, { ...unused, respond: ([word]) => JSON.parse(word ?? '') })
   const deliver = (from: number, ...words: readonly string[]) => {
     const parts = words.map((word) => `$${word.length}\r\n${word}\r\n`)
     onBroadcast(from, Buffer.from(`*${words.length}\r\n${parts.join('')}`, 'latin1'), 0)
@@ -100,7 +94,7 @@ function query() {
   const { notices, told: broadcasts, say: deliver } = open(new Set([0, 1, 2]))
   notices.start('here:1')
   const results: string[][][] = []
-  notices.query([1, 2], ['topic'], (responses) => results.push(responses))
+  notices.query([1, 2], ['topic'], (responses) => results.push([...responses.values()]))
   return { notices, deliver, results, id: broadcasts.at(-1)?.split(' ')[4] as string }
 }
 

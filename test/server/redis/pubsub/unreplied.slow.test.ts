@@ -174,11 +174,11 @@ for (const [network, roundTripMs] of Object.entries(NETWORKS)) {
       const producers = new Map<string, Producer>()
       for (const { port } of sites) {
         const publish = port.publish.bind(port)
-        port.publish = (kind, channel, message) => {
+        port.publish = (session, kind, channel, message) => {
           const producer = producers.get(message.toString().split('.')[0] as string) as Producer
           producer.published++
           producer.onPublished()
-          return publish(kind, channel, message)
+          return publish(session, kind, channel, message)
         }
       }
       const reached = new Set<string>()

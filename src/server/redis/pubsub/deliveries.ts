@@ -1,0 +1,194 @@
+import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
+import type { EpochInstance, NoticeId, Requests } from '../../../consensus/node/base/requests.ts'
+import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
+import type { LoggedMessage } from '../../../store/encoding/message-command.ts'
+import type { MessageListener } from '../../../store/keyspace/messages.ts'
+import type { RedisSession } from '../state/session.ts'
+import { bytesOf, type Channels, copyOf, type Message, OWN, type Source } from './channels.ts'
+
+/** A message waits this long for an earlier one of its connection. Then its subscribers are disconnected. */
+export const MAX_HOLD_MS = 2000
+
+/** The memory limit for the messages that wait here. Beyond it, they are dropped and all subscribers disconnected. */
+const MAX_BYTES = 32 << 20
+
+/** The messages of an instance, followed by the plain ones that had to wait for it. */
+interface Batch {
+  readonly instance: EpochInstance
+  readonly messages: { readonly message: Message; readonly after: NoticeId | null }[]
+  /** The number of messages that were delivered. */
+  delivered: number
+  readonly sinceMs: number
+}
+
+/**
+ * Merges the messages that this replica executes with the plain ones, which arrive as notices, so that those of each
+ * connection keep their order (docs/internals/server/pubsub.md). A logged message names the last notice of its
+ * connection, and a plain one the last instance with a message of its connection. Each waits for what it names.
+ */
+export class Deliveries implements MessageListener {
+  readonly #replica: Requests
+  readonly #runtime: Runtime
+  readonly #channels: Channels
+  readonly #flush: () => void
+  readonly #lost: (source: Source) => void
+  readonly #memory: Account
+  /** The clients of this port that have a lane, by that. */
+  readonly #lanes = new Map<number, RedisSession>()
+  /** The batches that have executed, in that order, and those that have not. The keys name their instances. */
+  readonly #executed = new Map<string, Batch>()
+  readonly #awaited = new Map<string, Batch>()
+  #bytes = 0
+  /** The sources of which a message was dropped. Their subscribers are disconnected before the next delivery. */
+  readonly #gaps = new Set<Source>()
+  /** Until the replica is ready, it executes old commands, whose messages a subscriber may have had. */
+  #isLive = false
+  #isDelivering = false
+  #timer: Timer | null = null
+
+  /**
+   * @param flush calls {@link deliver}, and sends the output
+   * @param lost disconnects the subscribers of a source
+   */
+  constructor(
+    replica: Requests,
+    runtime: Runtime,
+    channels: Channels,
+    flush: () => void,
+    lost: (source: Source) => void,
+  ) {
+    this.#replica = replica
+    this.#runtime = runtime
+    this.#channels = channels
+    this.#flush = flush
+    this.#lost = lost
+    this.#memory = replica.budget.open()
+  }
+
+  /** The 32 random bits that order the scripts and the logged messages of a client (`orderOf`). */
+  laneOf(session: RedisSession): number {
+    if (session.lane === null) {
+      session.lane = Math.floor(this.#runtime.random() * 2 ** 32)
+      this.#lanes.set(session.lane, session)
+    }
+    return session.lane
+  }
+
+  leave({ lane }: RedisSession): void {
+    if (lane !== null) this.#lanes.delete(lane)
+  }
+
+  published({ kind, channel, payload, lane, after }: LoggedMessage): void {
+    const session = this.#lanes.get(lane)
+    if (session !== undefined) session.lastInstance = this.#replica.executing
+    this.executed('published', { kind, channel, payload, about: channel, from: after?.origin ?? OWN }, after)
+  }
+
+  /** Takes a message of the command that is executing, and copies it. It cannot be delivered within the command. */
+  executed(source: Source, message: Message<Uint8Array>, after: NoticeId | null = null): void {
+    if (!this.#channels.mayReceive(message)) return
+    const instance = this.#replica.executing
+    if (this.#isLive && instance !== null) this.#add(this.#executed, instance, message, after)
+    else this.#gaps.add(source)
+  }
+
+  skipped(): void {
+    this.#isLive = false
+    this.#gaps.add('published').add('keyspace')
+  }
+
+  /**
+   * Takes a plain message. Returns the number of its receivers at this replica.
+   *
+   * @param instance the last one with a message of its connection
+   */
+  plain(message: Message, instance: EpochInstance | null): number {
+    this.#closeGaps()
+    if (instance === null) return this.#channels.publish(message)
+    this.#releaseAwaited()
+    if (!this.#channels.mayReceive(message)) return 0
+    if (!this.#replica.hasExecuted(instance)) this.#add(this.#awaited, instance, message, null)
+    else if (this.#executed.has(keyOf(instance))) this.#add(this.#executed, instance, message, null)
+    else return this.#channels.publish(message)
+    return this.#channels.receivers(message.kind, message.channel)
+  }
+
+  /** Delivers what need not wait any longer. Call it at the end of each turn. */
+  deliver(): void {
+    this.#isLive ||= this.#replica.notReady === null
+    // Sending may let a connection continue, which ends with another call.
+    if (this.#isDelivering || this.#bytes + this.#memory.bytes + this.#gaps.size === 0) return
+    this.#isDelivering = true
+    this.#closeGaps()
+    this.#releaseAwaited()
+    for (const [key, batch] of this.#executed) {
+      if (!this.#deliverBatch(batch)) break
+      this.#executed.delete(key)
+    }
+    const growth = this.#bytes - this.#memory.bytes
+    if (growth > 0) this.#memory.take(growth)
+    else this.#memory.release(-growth)
+    this.#isDelivering = false
+  }
+
+  close(): void {
+    this.#timer?.cancel()
+    this.#memory.close()
+  }
+
+  #add(batches: Map<string, Batch>, instance: EpochInstance, given: Message<Uint8Array>, after: NoticeId | null): void {
+    if (this.#bytes + bytesOf(given) > MAX_BYTES) {
+      this.#gaps.add('published').add('keyspace')
+      return
+    }
+    const key = keyOf(instance)
+    const batch = batches.get(key) ?? { instance, messages: [], delivered: 0, sinceMs: this.#runtime.now() }
+    if (batch.messages.push({ message: copyOf(given), after }) === 1) batches.set(key, batch)
+    this.#bytes += bytesOf(given)
+  }
+
+  #closeGaps(): void {
+    for (const source of this.#gaps) {
+      this.#gaps.delete(source)
+      this.#lost(source)
+    }
+  }
+
+  /** Plain messages follow those of their instance, and do not wait for other instances. */
+  #releaseAwaited(): void {
+    for (const [key, batch] of this.#awaited) {
+      if (!this.#replica.hasExecuted(batch.instance)) continue
+      this.#awaited.delete(key)
+      const executed = this.#executed.get(key)
+      if (executed === undefined) this.#deliverBatch(batch)
+      else for (const message of batch.messages) executed.messages.push(message)
+    }
+  }
+
+  /** Returns false if a message has to wait. */
+  #deliverBatch(batch: Batch): boolean {
+    while (batch.delivered < batch.messages.length) {
+      const { message, after } = batch.messages[batch.delivered] as Batch['messages'][number]
+      const isEarly = after !== null && !this.#replica.hasNotice(after) && this.#channels.mayReceive(message)
+      if (isEarly && this.#hold(batch.sinceMs + MAX_HOLD_MS - this.#runtime.now())) return false
+      batch.delivered++
+      this.#bytes -= bytesOf(message)
+      if (isEarly) this.#channels.withhold(message)
+      else this.#channels.publish(message)
+    }
+    return true
+  }
+
+  #hold(leftMs: number): boolean {
+    const resume = () => {
+      this.#timer = null
+      this.#flush()
+    }
+    if (leftMs > 0) this.#timer ??= this.#runtime.after(leftMs, resume).unref()
+    return leftMs > 0
+  }
+}
+
+function keyOf({ epoch, row, slot }: EpochInstance): string {
+  return `${epoch} ${row} ${slot}`
+}
