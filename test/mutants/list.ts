@@ -24,6 +24,7 @@ import { FORMATS } from './replica/formats.ts'
 import { KEY_TIMES } from './replica/key-times.ts'
 import { LONG_STRINGS } from './replica/long-strings.ts'
 import { MEMBERS } from './replica/members.ts'
+import { PUBSUB } from './replica/messages.ts'
 import { OUTAGES } from './replica/outages.ts'
 import { PROPOSALS } from './replica/proposals.ts'
 import { RECENT_WRITES } from './replica/recent-writes.ts'
@@ -68,6 +69,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...WATCHING,
   ...RECENT_WRITES,
   ...KEY_TIMES,
+  ...PUBSUB,
   ...TIME,
   ...APPLICATIONS,
   ...REGIONS,

@@ -253,7 +253,7 @@ export function withBetterNetwork(options: Options): Options {
 }
 
 function drawApplications(random: Random): ApplicationOptions {
-  const all = ['streams', 'writes', 'reads', 'transactions', 'queues', 'leases', 'local'] as const
+  const all = ['streams', 'writes', 'reads', 'transactions', 'queues', 'leases', 'local', 'messages'] as const
   return {
     redis: 2 + random.below(4),
     library: 2 + random.below(2),

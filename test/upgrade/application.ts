@@ -69,7 +69,8 @@ export class Application {
     for (const [id, client] of clients.entries()) {
       application.#useLibrary(client)
       application.#useRedis([...ports.slice(id), ...ports.slice(0, id)])
-      if (features !== null) application.#tryFeatures(features, cluster.redisPort(id))
+      if (features !== null)
+        application.#tryFeatures(features, cluster.redisPort(id), ports[(id + 1) % ports.length] as number)
     }
     return application
   }
@@ -130,11 +131,12 @@ export class Application {
     })
   }
 
-  #tryFeatures(features: Features, port: number): void {
+  #tryFeatures(features: Features, port: number, otherPort: number): void {
     const { Redis } = require('ioredis')
-    const connect = () => new Redis(port, '127.0.0.1', { retryStrategy: null }).on('error', ignore)
+    const connect = (to = port) => new Redis(to, '127.0.0.1', { retryStrategy: null }).on('error', ignore)
     // One try has dozens of writes. Two of them are progress, because the second one starts after the first has ended.
     this.#repeat((id) => features.tryAll(connect, id).then(() => pause(200)), PROGRESS / 2)
+    this.#repeat((id) => features.tryMessages(connect(), connect(otherPort), id), PROGRESS / 2)
   }
 
   /** @param weight how many writes a success counts as */

@@ -1,10 +1,12 @@
 /** The part of the load of an upgrade that tries the features of later formats. Add those of each new format. */
+import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { NEXT_FORMAT } from './next.ts'
 
 /** The part of an ioredis client that is used here. */
 export interface Connection {
   call(...words: string[]): Promise<unknown>
+  on(event: 'message', listener: (channel: string, message: string) => void): unknown
   disconnect(): void
 }
 
@@ -234,6 +236,34 @@ export class Features {
     await subscriber.call('ping')
     const feature = { since: 14, command: ['publish', channel], before: /^0,first,second$/, after: /^1,first,second$/ }
     this.#compare(feature, min, reply)
+  }
+
+  /**
+   * Publishes in all ways at one replica. A subscriber at another one must get each message once and in order. Rejects
+   * like {@link tryAll}, and closes both connections.
+   */
+  async tryMessages(redis: Connection, subscriber: Connection, id: string): Promise<void> {
+    const [channel, sent, received] = [`messages/${id}`, [] as string[], [] as string[]]
+    const send = (...words: string[]) => redis.call(...words, channel, String(sent.push(String(sent.length + 1))))
+    try {
+      subscriber.on('message', (_, message) => received.push(message))
+      await subscriber.call('subscribe', channel)
+      for (let round = 0; round < 10; round++) {
+        await Promise.all([
+          send('publish'),
+          send('eval', "redis.call('publish', KEYS[1], ARGV[1])", '1'),
+          send('publish'),
+        ])
+        await Promise.all([redis.call('multi'), redis.call('incr', channel), send('publish'), redis.call('exec')])
+        await pause(20)
+      }
+      // A message may be lost with either replica, which then fails this call.
+      for (let left = 200; left > 0 && received.length < sent.length; left--)
+        await Promise.all([pause(100), redis.call('ping'), subscriber.call('ping')])
+      if (String(received) !== String(sent)) this.#wrong.push(`messages in format ${this.formats}: ${received}`)
+    } finally {
+      for (const connection of [redis, subscriber]) connection.disconnect()
+    }
   }
 
   /** @param min the lowest format that the cluster may have had when the command was sent */

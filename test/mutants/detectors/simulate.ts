@@ -58,6 +58,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),
   leases: withScenario('leases'),
+  messages: withScenario('messages'),
   local: withScenario('local'),
   'local across regions': (drawn) => {
     const options = drawn.replicas === 3 ? withScenario('local')(drawn) : null

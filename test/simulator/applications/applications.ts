@@ -9,6 +9,7 @@ import { Host } from './host.ts'
 import { Leases } from './leases.ts'
 import { LibraryClient } from './library-client.ts'
 import { LocalReads } from './local-reads.ts'
+import { Messages } from './messages.ts'
 import { Queues } from './queues.ts'
 import { ReadOrder } from './read-order.ts'
 import { Failure, RedisClient, type RedisCommand, type Reply } from './redis-client.ts'
@@ -19,7 +20,16 @@ import { Transactions } from './transactions.ts'
 import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
 
-export type ScenarioName = 'streams' | 'writes' | 'reads' | 'atomic' | 'transactions' | 'queues' | 'leases' | 'local'
+export type ScenarioName =
+  | 'streams'
+  | 'writes'
+  | 'reads'
+  | 'atomic'
+  | 'transactions'
+  | 'queues'
+  | 'leases'
+  | 'local'
+  | 'messages'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
@@ -70,6 +80,7 @@ export class Applications {
       queues: this.#queues,
       leases: new Leases(),
       local,
+      messages: new Messages(world),
     }
     this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
     // Both the servers and the library continue in microtasks.

@@ -56,6 +56,8 @@ export interface Message<Bytes extends Uint8Array = Buffer> {
   readonly about: Uint8Array | null
   /** The id of the member whose earlier messages it follows, or {@link OWN}. */
   readonly from: number
+  /** Others may follow it by key, so a subscriber that cannot get it must not get those either. */
+  readonly isLogged?: boolean | undefined
 }
 
 interface Delivery {
@@ -79,7 +81,7 @@ export function bytesOf({ channel, payload, about }: Message<Uint8Array>): numbe
   return 4 * COST_BYTES + channel.length + payload.length + (about?.length ?? 0)
 }
 
-export function copyOf({ kind, channel: given, payload, about, from }: Message<Uint8Array>): Message {
+export function copyOf({ kind, channel: given, payload, about, from, isLogged }: Message<Uint8Array>): Message {
   const channel = Buffer.from(given)
   return {
     kind,
@@ -87,6 +89,7 @@ export function copyOf({ kind, channel: given, payload, about, from }: Message<U
     payload: typeof payload === 'function' ? payload : Buffer.from(payload),
     about: about === given ? channel : about && Buffer.from(about),
     from,
+    isLogged,
   }
 }
 
@@ -348,11 +351,16 @@ export class Channels {
   }
 
   /** Encodes a message once per RESP version, and sends it to the subscribers. */
-  #push(listeners: Iterable<RedisSession> = [], { about, from, payload: message }: Message, write: Writer): number {
+  #push(
+    listeners: Iterable<RedisSession> = [],
+    { about, from, isLogged, payload: message }: Message,
+    write: Writer,
+  ): number {
     const byVersion = new Map<RespVersion, Uint8Array>()
     let count = 0
     // Iterate over a copy: a subscriber that does not read is disconnected, which removes it.
     for (const session of [...listeners]) {
+      if (isLogged && session.gaps?.has(from)) this.#disconnect([session])
       if (!receives(session, about, from)) continue
       let bytes = byVersion.get(session.version)
       if (bytes === undefined) {

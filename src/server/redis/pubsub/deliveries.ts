@@ -81,7 +81,8 @@ export class Deliveries implements MessageListener {
   published({ kind, channel, payload, lane, after }: LoggedMessage): void {
     const session = this.#lanes.get(lane)
     if (session !== undefined) session.lastInstance = this.#replica.executing
-    this.executed('published', { kind, channel, payload, about: channel, from: after?.origin ?? OWN }, after)
+    const message = { kind, channel, payload, about: channel, from: after?.origin ?? OWN, isLogged: true }
+    this.executed('published', message, after)
   }
 
   /** Takes a message of the command that is executing, and copies it. It cannot be delivered within the command. */

@@ -1,4 +1,5 @@
 import * as assert from 'uvu/assert'
+import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
 import { suite } from '../../../support/suite.ts'
 import { until } from '../../../support/until.ts'
 import { RedisPorts } from '../ports.ts'
@@ -40,9 +41,8 @@ test('a gap that cannot be filled disconnects only the subscribers of published 
   const [subscriber, others] = [ports.client(1), ports.client(1)]
   await subscriber.ask('psubscribe n*')
   await others.ask('subscribe +switch-master __keyevent@0__:expired')
-  // The messages of one script exceed the memory for notices before any of them is sent.
-  const script = `eval "for i = 1, 6 do redis.call('publish', 'news', string.rep('x', 1e6)) end" 0`
-  assert.is(await ports.client(0).ask(script), '$-1')
+  // These exceed the memory for notices before any of them is sent.
+  for (let i = 0; i < 6; i++) requestsOf(ports.replicas.replica(0)).broadcast(new Uint8Array(1e6))
   await until(() => subscriber.isClosed, 'the subscriber is disconnected')
   const again = ports.client(1)
   await again.ask('subscribe news')

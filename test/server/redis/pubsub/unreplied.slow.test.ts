@@ -1,4 +1,5 @@
 import * as assert from 'uvu/assert'
+import { FORMAT_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import { Failure, type RedisCommand, type Reply } from '../../../simulator/applications/redis-client.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { CLOSED, type SiteConnection } from '../../../support/sites/site-connection.ts'
@@ -59,14 +60,18 @@ const UNCERTAIN_WRITES: readonly ((key: string) => RedisCommand[])[] = [
 const isTimeout = (reply: Reply | undefined) => reply instanceof Failure && reply.isUnknown && reply !== CLOSED
 
 /** Runs `body` with a subscriber at each replica. */
-function withSubscribers(roundTripMs: number[][], body: (all: Sites, subscribers: SiteConnection[]) => Promise<void>) {
+function withSubscribers(
+  roundTripMs: number[][],
+  body: (all: Sites, subscribers: SiteConnection[]) => Promise<void>,
+  format = FORMAT_VERSION,
+) {
   return withSites(
     async (all) => {
       const subscribers = all.sites.map((site) => site.redis())
       for (const subscriber of subscribers) await subscriber.call('subscribe', 'news')
       await body(all, subscribers)
     },
-    { roundTripMs, requestTimeoutMs: TIMEOUT_MS, maxMs: rounds(600_000) },
+    { format, roundTripMs, requestTimeoutMs: TIMEOUT_MS, maxMs: rounds(600_000) },
   )
 }
 
@@ -165,49 +170,59 @@ class Producer {
 
 const STAGES = ['not stored', 'in flight', 'between its messages', 'behind its messages', 'timed out']
 
-for (const [network, roundTripMs] of Object.entries(NETWORKS)) {
-  test(`${network}, each subscriber gets the messages of exactly the stored writes, once and in order`, () =>
-    withSubscribers(roundTripMs, async (all, subscribers) => {
-      const { sites, sleep, addedSyncMs } = all
-      assert.is(sites[0].port.replica.isWideArea, roundTripMs === ROUND_TRIP_MS)
-      const random = new Random(freshSeed())
-      const producers = new Map<string, Producer>()
-      for (const { port } of sites) {
-        const publish = port.publish.bind(port)
-        port.publish = (session, kind, channel, message) => {
-          const producer = producers.get(message.toString().split('.')[0] as string) as Producer
-          producer.published++
-          producer.onPublished()
-          return publish(session, kind, channel, message)
-        }
-      }
-      const reached = new Set<string>()
-      for (let round = 0; round < rounds(12); round++) {
-        const isSlow = round % 3 === 2
-        producers.clear()
-        for (let at = 0; at < 45; at++) {
-          const name = `${round}-${at}`
-          producers.set(name, new Producer(name, random.pick(sites), random.pick(ENDINGS)))
-        }
-        addedSyncMs.fill(isSlow ? SLOW_SYNC_MS : 0)
-        void sleep(SLOW_SYNC_MS).then(() => addedSyncMs.fill(0))
-        await Promise.all([...producers.values()].map((producer) => producer.run(all, random, isSlow)))
-        const keys = [...producers.values()].flatMap(({ keys }) => keys)
-        const counts = (await sites[0].redis().call('mget', ...keys)) as Reply[]
-        const received = subscribers.map(({ messages }) => messages.splice(0))
-        for (const producer of producers.values()) {
-          const stored = producer.keys.filter((key) => counts[keys.indexOf(key)] !== null)
-          for (const messages of received) {
-            const own = messages.filter((message) => message.startsWith(`${producer.name}.`))
-            assert.equal(own, stored.flatMap(messagesOf), producer.stages(stored).join('; '))
+/** In format 16, the replica of the client sends the messages, one by one. */
+const CASES = [16, FORMAT_VERSION].flatMap((format) =>
+  Object.entries(NETWORKS).map((network) => [format, ...network] as const),
+)
+
+for (const [format, network, roundTripMs] of CASES) {
+  test(`in format ${format} ${network}, each subscriber gets the messages of exactly the stored writes, once and in order`, () =>
+    withSubscribers(
+      roundTripMs,
+      async (all, subscribers) => {
+        const { sites, sleep, addedSyncMs } = all
+        assert.is(sites[0].port.replica.isWideArea, roundTripMs === ROUND_TRIP_MS)
+        const random = new Random(freshSeed())
+        const producers = new Map<string, Producer>()
+        for (const { port } of sites) {
+          const publish = port.publish.bind(port)
+          port.publish = (session, kind, channel, message) => {
+            const producer = producers.get(message.toString().split('.')[0] as string) as Producer
+            producer.published++
+            producer.onPublished()
+            return publish(session, kind, channel, message)
           }
-          for (const stage of producer.stages(stored)) reached.add(stage)
         }
-        volume('writes of interrupted producers', keys.length)
-      }
-      const wanted = ['left open, timed out', ...STAGES.flatMap((stage) => [`reset, ${stage}`, `killed, ${stage}`])]
-      for (const stage of wanted) assert.ok(reached.has(stage), `no write was ${stage}`)
-    }))
+        const reached = new Set<string>()
+        for (let round = 0; round < rounds(12); round++) {
+          const isSlow = round % 3 === 2
+          producers.clear()
+          for (let at = 0; at < 45; at++) {
+            const name = `${round}-${at}`
+            producers.set(name, new Producer(name, random.pick(sites), random.pick(ENDINGS)))
+          }
+          addedSyncMs.fill(isSlow ? SLOW_SYNC_MS : 0)
+          void sleep(SLOW_SYNC_MS).then(() => addedSyncMs.fill(0))
+          await Promise.all([...producers.values()].map((producer) => producer.run(all, random, isSlow)))
+          const keys = [...producers.values()].flatMap(({ keys }) => keys)
+          const counts = (await sites[0].redis().call('mget', ...keys)) as Reply[]
+          const received = subscribers.map(({ messages }) => messages.splice(0))
+          for (const producer of producers.values()) {
+            const stored = producer.keys.filter((key) => counts[keys.indexOf(key)] !== null)
+            for (const messages of received) {
+              const own = messages.filter((message) => message.startsWith(`${producer.name}.`))
+              assert.equal(own, stored.flatMap(messagesOf), producer.stages(stored).join('; '))
+            }
+            for (const stage of producer.stages(stored)) reached.add(stage)
+          }
+          volume('writes of interrupted producers', keys.length)
+        }
+        const stages = STAGES.filter((stage) => format === 16 || !stage.endsWith('its messages'))
+        const wanted = ['left open, timed out', ...stages.flatMap((stage) => [`reset, ${stage}`, `killed, ${stage}`])]
+        for (const stage of wanted) assert.ok(reached.has(stage), `no write was ${stage}`)
+      },
+      format,
+    ))
 }
 
 test.run()

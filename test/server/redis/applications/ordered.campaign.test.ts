@@ -1,4 +1,4 @@
-/** Applications that are tested at one replica, without a failover. */
+/** Applications that rely on an order of messages. They are tested without a failover. */
 import { writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
@@ -8,12 +8,13 @@ import { LiveCluster } from '../../../live/cluster.ts'
 import { Cli, withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { NCHAN_MODULE, requiring } from '../../../support/requirements.ts'
+import { TcpProxy } from '../../../support/tcp-proxy.ts'
 import { until } from '../../../support/until.ts'
 import { times } from '../connection/pipelines.ts'
 
-const test = suite('unmodified Redis applications at one replica')
+const test = suite('unmodified Redis applications that order their messages')
 
-const MESSAGES = times(100, (at) => `message ${at}`)
+const MESSAGES = times(150, (at) => `message ${at}`)
 
 /** Starts a web server with Nchan, and resolves with the URL of a channel once that is connected to its store. */
 async function startNchan(folder: string, port: number, redisPort: number): Promise<string> {
@@ -65,18 +66,36 @@ requiring(
   test,
   'nginx',
   'Nchan',
-)('Nchan delivers the messages of two web servers to the subscribers of both', () =>
-  LiveCluster.use({}, (cluster) =>
-    withFolder(async (folder) => {
-      const urls = await Promise.all((await freePorts(2)).map((port) => startNchan(folder, port, cluster.redisPort(0))))
-      const live = await Promise.all(urls.map(subscribe))
-      for (const [at, message] of MESSAGES.entries()) assert.ok(await publish(urls[at % 2] as string, message))
-      const all = [...live, await subscribe(urls[0] as string)]
-      await until(() => all.every((messages) => messages.includes(MESSAGES.at(-1) as string)), 'the last message')
-      for (const messages of all) assert.equal(messages, MESSAGES)
-    }),
-  ),
-)
+)('Nchan loses nothing with its servers at three replicas that are 30 ms apart', async () => {
+  const proxies: TcpProxy[] = []
+  const via = async (_from: number, _to: number, port: number) => {
+    const proxy = Object.assign(await TcpProxy.open(port), { delayMs: 15 })
+    proxies.push(proxy)
+    return proxy.port
+  }
+  const run = async (cluster: LiveCluster, folder: string) => {
+    const ports = await freePorts(3)
+    const urls = await Promise.all(ports.map((port, id) => startNchan(folder, port, cluster.redisPort(id))))
+    const live = await Promise.all(urls.map(subscribe))
+    // A subscriber starts with the stored messages.
+    assert.ok(await publish(urls[0] as string, MESSAGES[0] as string))
+    await until(() => live.every(({ length }) => length > 0), 'the first message')
+    const publishAt = async (url: string, id: number) => {
+      for (const message of MESSAGES.slice(1).filter((_, at) => at % 3 === id)) assert.ok(await publish(url, message))
+    }
+    await Promise.all(urls.map(publishAt))
+    const stored = await subscribe(urls[0] as string)
+    await until(() => stored.length === MESSAGES.length, 'the stored messages')
+    await until(() => live.every((messages) => messages.includes(stored.at(-1) as string)), 'the last message')
+    assert.equal(stored.toSorted(), MESSAGES.toSorted())
+    for (const messages of live) assert.equal(messages, stored)
+  }
+  try {
+    await LiveCluster.use({ via }, (cluster) => withFolder((folder) => run(cluster, folder)))
+  } finally {
+    await Promise.all(proxies.map((proxy) => proxy.close()))
+  }
+})
 
 requiring(test, 'packages of test/server/redis/applications')('rsmq keeps the order of concurrent messages', () =>
   LiveCluster.use({}, async (cluster) => {
