@@ -208,7 +208,7 @@ export class RedisPort implements Port, RedisServer {
     this.accounts = new Accounts(replica, secret, { ...SILENT, error: (...line) => logger.error(...line) })
     this.maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
     this.#logger = logger
-    this.#keyspace = new KeyspaceEvents(replica, this.channels, () => this.#flush(), logger, runtime)
+    this.#keyspace = new KeyspaceEvents(replica, this.channels, this.deliveries)
     this.#unauthenticated = new UnauthenticatedConnections({
       limit: MAX_UNAUTHENTICATED,
       graceMs: EVICTION_GRACE_MS,

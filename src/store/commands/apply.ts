@@ -46,6 +46,7 @@ export function runCommand(keyspace: Keyspace, command: DataCommand): Uint8Array
 function call(keyspace: Keyspace, command: DataCommand): boolean {
   scratch.clear()
   charge(command)
+  keyspace.events?.declare(command.definition.event ?? null)
   const context = new CommandContext(keyspace, command, reply)
   if (executing.profile !== null) countLookups(executing.profile, command, context)
   // A write may find an error, or read the time, after its first change. A deletion does not, and its undo log would

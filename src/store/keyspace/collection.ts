@@ -20,6 +20,7 @@ import {
   timeBytes,
   writeRoot,
 } from './collection-root.ts'
+import type { KeyEvent } from './events.ts'
 import type { Keyspace } from './keyspace.ts'
 
 export { TYPES, type TypeName }
@@ -125,13 +126,19 @@ export class Collection {
     return ~this.tree(2).find(timeBytes(timeMs + 1))
   }
 
-  /** Writes the record after a change. A collection without elements is deleted, except a stream or string. */
-  save(): void {
+  /**
+   * Writes the record after a change. A collection without elements is deleted, except a stream or string.
+   * @param event by default the one that the command declares
+   */
+  save(event?: KeyEvent): void {
     const keyspace = this.#keyspace
     const key = this.#key
+    keyspace.events?.report(key, event)
     if (this.count === 0 && this.type !== 'stream' && this.type !== 'string') {
       this.#id = NO_ID
-      keyspace.remove(key, 0, key.length)
+      // Redis also reports a collection that was created empty.
+      keyspace.events?.report(key, 'del')
+      keyspace.remove(key, 0, key.length, null)
       return
     }
     const value = writeRoot(this.#type, this.extra, this.#nodes)

@@ -44,7 +44,7 @@ export function expireDue(keys: Keyspace, key: Uint8Array, timeMs: number): bool
   const [keyMs, fieldsMs] = [keyspace.records.expiresAt(record), nextFieldExpiry(keyspace.records, record)]
   if (keyMs > 0 && keyMs <= timeMs) {
     noteExpiry(keys, keyMs)
-    return keyspace.remove(key, 0, key.length, true)
+    return keyspace.remove(key, 0, key.length, 'expired')
   }
   if (fieldsMs === 0 || fieldsMs > timeMs) return false
   keyspace.preserve(record)

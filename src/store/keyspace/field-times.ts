@@ -19,7 +19,7 @@ export function expireFields(hash: Collection, due: number, purges = false): num
   for (let left = removes ? Math.min(due, MAX_REMOVED) : 0; left > 0; left--) {
     removeField(hash, byTime.at(0).key.slice(TIME_BYTES))
   }
-  if (removes || untilMs > beforeMs) hash.save()
+  if (removes || untilMs > beforeMs) hash.save(untilMs > beforeMs ? 'hexpired' : null)
   return untilMs
 }
 

@@ -75,13 +75,25 @@ export class RealRedis {
       if (end <= this.#received.length) {
         replies.push(this.#received.slice(at, end))
         at = end
-      } else {
-        await new Promise<void>((resolve) => {
-          this.#wake = resolve
-        })
-      }
+      } else await this.#nextChunk()
     }
     return replies
+  }
+
+  /** For a subscriber in RESP2: resolves with the messages that Redis has sent since the last call. */
+  async messages(): Promise<string> {
+    const pong = '*2\r\n$4\r\npong\r\n$0\r\n\r\n'
+    this.#socket.write('ping\r\n')
+    while (!this.#received.endsWith(pong)) await this.#nextChunk()
+    const messages = this.#received.slice(0, -pong.length)
+    this.#received = ''
+    return messages
+  }
+
+  #nextChunk(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve
+    })
   }
 
   stop(): void {

@@ -36,6 +36,10 @@ test('each name has one definition, and a command may change keys exactly if it 
   }
 })
 
+test('every command that writes declares its keyspace event', () => {
+  for (const { name, event, isWrite } of DEFINITIONS) assert.is(event !== undefined, isWrite, name)
+})
+
 test('integers are parsed as in Redis, and only long ones become a bigint', () => {
   const parsed = (text: string) => parseInteger(Buffer.from(text))
   assert.equal(['0', '-7', '999999999999999'].map(parsed), [0, -7, 999_999_999_999_999])

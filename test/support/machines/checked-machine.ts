@@ -100,9 +100,9 @@ export class WatchedKeyspace extends Keyspace {
     super.saveCollection(...args)
   }
 
-  override remove(bytes: Uint8Array, start: number, end: number): boolean {
-    this.#access.write(bytes, start, end)
-    return super.remove(bytes, start, end)
+  override remove(...args: Parameters<Keyspace['remove']>): boolean {
+    this.#access.write(args[0], args[1], args[2])
+    return super.remove(...args)
   }
 }
 

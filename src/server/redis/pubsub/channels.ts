@@ -19,8 +19,6 @@ export type SubscriptionKind = (typeof KINDS)[number]
 export const KEYSPACE_PREFIX = '__key'
 /** The channels and patterns with that prefix that are meant only for notifications, and not for `PUBLISH`. */
 const ONLY_KEYSPACE = /^__key(space|event|\*)(@|__:)/
-/** Captures the database of the channels and patterns that match only the notifications of one. */
-const ONE_DATABASE = /^__key(?:space|event|\*)@(\d+)__:/
 /** The channel on which Sentinels announce a new master. */
 export const SWITCHED = '+switch-master'
 
@@ -196,17 +194,15 @@ export class Channels {
   /**
    * Disconnects the subscribers that may have missed messages of this source, which is how Redis clients learn of a
    * loss. Returns their number.
-   * @param source a number stands for the keyspace notifications of that database
    * @param ended the id of the member whose process has ended, if that is the cause. The commands in flight then
    *   finish, for clients that subscribe on a shared connection, and only that member's messages are withheld.
    */
-  disconnect(source: Source | number, ended: number | null = null): number {
+  disconnect(source: Source, ended: number | null = null): number {
     let count = 0
     for (const kind of KINDS) {
       for (const [name, sessions] of this.#listeners[kind]) {
         const isPublished = kind === 'shardChannels' || (name !== SWITCHED && !ONLY_KEYSPACE.test(name))
         if (!(source === 'published' ? isPublished : name.startsWith(KEYSPACE_PREFIX))) continue
-        if (typeof source === 'number' && Number(ONE_DATABASE.exec(name)?.[1] ?? source) !== source) continue
         count += ended === null ? this.#disconnect(sessions) : this.#dismiss(sessions, ended)
       }
     }

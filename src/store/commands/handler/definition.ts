@@ -1,4 +1,5 @@
 import type { Code } from '../../encoding/commands.ts'
+import type { KeyEvent } from '../../keyspace/events.ts'
 import { type Arguments, ReplyError, SYNTAX } from './arguments.ts'
 import type { CommandContext, CommandInput } from './command-context.ts'
 import type { BoundArguments, KeySpec } from './key-specs.ts'
@@ -35,6 +36,11 @@ export interface Declaration {
   readonly spec: readonly [arity: number, keys: KeySpec, flags: string]
   /** These texts are only shown, never parsed. */
   readonly help: readonly [syntax: string, summary: string]
+  /**
+   * Required with the flag `write`: the keyspace event of each key that the handler puts or saves, unless it names
+   * another one there. A key that it removes, or saves without elements, gets `del`.
+   */
+  readonly event?: KeyEvent
   /** The format that introduced the command. Below it, the command is unknown, as it is to older binaries. */
   readonly since?: number
   readonly blocks?: Blocking
@@ -66,6 +72,7 @@ export class CommandDefinition {
   readonly flags: readonly string[]
   readonly syntax: string
   readonly summary: string
+  readonly event: Declaration['event']
   readonly since: number
   readonly blocks: Blocking | null
   readonly pops: Pop | null
@@ -88,6 +95,7 @@ export class CommandDefinition {
     this.flags = spec[2].split(' ')
     this.syntax = help[0]
     this.summary = help[1]
+    this.event = declaration.event
     this.since = since
     this.blocks = blocks ?? null
     this.pops = pops ?? null

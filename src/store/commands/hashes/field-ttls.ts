@@ -28,11 +28,13 @@ export const FIELD_TTLS: Declarations = {
   hexpire: {
     spec: [-6, writes(1), 'write fast'],
     help: ['key seconds [NX | XX | GT | LT] FIELDS numfields field [field …]', 'Sets field TTLs in seconds.'],
+    event: 'hexpire',
     run: (context) => expire(context, 1000, false),
   },
   hpexpire: {
     spec: [-6, writes(1), 'write fast'],
     help: ['key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field …]', 'Sets field TTLs in ms.'],
+    event: 'hexpire',
     run: (context) => expire(context, 1, false),
   },
   hexpireat: {
@@ -41,6 +43,7 @@ export const FIELD_TTLS: Declarations = {
       'key seconds [NX | XX | GT | LT] FIELDS numfields field [field …]',
       'Sets field expiry times in Unix seconds.',
     ],
+    event: 'hexpire',
     run: (context) => expire(context, 1000, true),
   },
   hpexpireat: {
@@ -49,6 +52,7 @@ export const FIELD_TTLS: Declarations = {
       'key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field …]',
       'Sets field expiry times in Unix ms.',
     ],
+    event: 'hexpire',
     run: (context) => expire(context, 1, true),
   },
   httl: {
@@ -75,6 +79,7 @@ export const FIELD_TTLS: Declarations = {
   hpersist: {
     spec: [-5, writes(1), 'write fast'],
     help: ['key FIELDS numfields field [field …]', 'Removes field TTLs.'],
+    event: 'hpersist',
     run: (context) => {
       // A wrong type is reported before an error in the arguments.
       context.find(context.keys[0], 'hash')
@@ -88,6 +93,7 @@ export const FIELD_TTLS: Declarations = {
   hlapse: {
     spec: [-3, writes(1), 'write internal deletes'],
     help: ['key time [PURGE]', 'Expires the fields that are due.'],
+    event: 'hexpired',
     run: deleteExpired,
   },
 }
@@ -280,14 +286,14 @@ function each(
 ): void {
   const hash = context.find(context.keys[0], 'hash')
   context.out.array(fields.length)
-  let hasChanged = false
+  let highest = 0
   for (const field of fields) {
     const key = memberKey(field)
     const code = hash === null || liveValue(hash, key) === null ? Code.noField : act(hash, key)
-    hasChanged ||= code > 0
+    highest = Math.max(highest, code)
     context.out.integer(code)
   }
-  if (hasChanged) hash?.save()
+  if (highest > 0) hash?.save(highest === Code.deleted ? 'hdel' : undefined)
 }
 
 function writeCodes(context: CommandContext, shown: (expiresAt: number, stampMs: number) => number): void {

@@ -23,11 +23,13 @@ export const HASHES: Declarations = {
   hset: {
     spec: [-4, writes(1), 'write denyoom fast'],
     help: ['key field value [field value …]', 'Sets fields of a hash.'],
+    event: 'hset',
     run: (context) => context.out.integer(setAll(context, 'hset')),
   },
   hmset: {
     spec: [-4, writes(1), 'write denyoom fast'],
     help: ['key field value [field value …]', 'Legacy form of HSET.'],
+    event: 'hset',
     run: (context) => {
       setAll(context, 'hmset')
       context.out.ok()
@@ -36,6 +38,7 @@ export const HASHES: Declarations = {
   hsetnx: {
     spec: [4, writes(1), 'write denyoom fast'],
     help: ['key field value', 'Sets a field if it does not exist.'],
+    event: 'hset',
     run: (context) => {
       const hash = context.open(context.keys[0], 'hash')
       const [field, value] = context.args as [Uint8Array, Uint8Array]
@@ -63,6 +66,7 @@ export const HASHES: Declarations = {
   hdel: {
     spec: [-3, writes(1), 'write fast'],
     help: ['key field [field …]', 'Deletes fields.'],
+    event: 'hdel',
     run: (context) => {
       const hash = context.find(context.keys[0], 'hash')
       let count = 0
@@ -122,6 +126,7 @@ export const HASHES: Declarations = {
   hincrby: {
     spec: [4, writes(1), 'write denyoom fast'],
     help: ['key field increment', 'Increments a field by an integer.'],
+    event: 'hincrby',
     run: (context) => {
       const step = context.exact(1)
       change(context, (value) => {
@@ -137,6 +142,7 @@ export const HASHES: Declarations = {
   hincrbyfloat: {
     spec: [4, writes(1), 'write denyoom fast'],
     help: ['key field increment', 'Increments a field by a float.'],
+    event: 'hincrbyfloat',
     run: (context) => {
       const step = context.text(1)
       if (/inf/i.test(step)) throw new ReplyError('ERR value is NaN or Infinity')
@@ -176,6 +182,7 @@ export const HASHES: Declarations = {
         'field [field …]',
       'Returns field values and optionally changes their TTLs.',
     ],
+    event: null,
     run: getEx,
   },
   hsetex: {
@@ -185,11 +192,13 @@ export const HASHES: Declarations = {
         'numfields field value [field value …]',
       'Sets fields, optionally with a TTL.',
     ],
+    event: 'hset',
     run: setEx,
   },
   hgetdel: {
     spec: [-5, writes(1), 'write fast'],
     help: ['key FIELDS numfields field [field …]', 'Deletes fields, and returns their values.'],
+    event: 'hdel',
     run: (context) => {
       const hash = context.find(context.keys[0], 'hash')
       const fields = fieldsOf(context, 0)
@@ -209,18 +218,18 @@ function getEx(context: CommandContext): void {
   const hash = context.find(context.keys[0], 'hash')
   const { fields, ttl, stays: persists } = fieldOptions(context, [], 'PERSIST')
   context.out.array(fields.length)
-  let hasChanged = false
+  let event: string | null = null
   for (const field of fields) {
     writeValue(context, hash, field)
     const key = memberKey(field)
     if (hash === null || liveValue(hash, key) === null) continue
     if (ttl === null && (!persists || fieldExpiry(hash, key) === 0)) continue
-    hasChanged = true
     const expiresAt = ttl === null ? 0 : expiryOf(context, hash, key, ttl)
+    event = expiresAt === PASSED ? 'hdel' : ttl === null ? 'hpersist' : 'hexpire'
     if (expiresAt === PASSED) removeField(hash, key)
     else setFieldExpiry(hash, key, expiresAt, ttl === null ? 0 : context.nowMs)
   }
-  if (hasChanged) hash?.save()
+  if (event !== null) hash?.save(event)
 }
 
 /** `HSETEX`: sets fields together with their TTLs. */
@@ -230,9 +239,11 @@ function setEx(context: CommandContext): void {
   const fields = given.filter((_, i) => i % 2 === 0)
   const isMet = (field: Uint8Array) => (fieldOf(hash, field) !== null) === (condition === 'FXX')
   if (condition !== '' && !fields.every(isMet)) return context.out.integer(0)
+  context.keyspace.events?.report(context.keys[0] as Uint8Array)
+  let expiresAt = 0
   for (const [i, field] of fields.entries()) {
     const key = memberKey(field)
-    const expiresAt = ttl === null ? 0 : expiryOf(context, hash, key, ttl)
+    if (ttl !== null) expiresAt = expiryOf(context, hash, key, ttl)
     if (expiresAt === PASSED) removeField(hash, key)
     else {
       put(hash, field, given[2 * i + 1] as Uint8Array, keeps || ttl !== null)
@@ -240,7 +251,7 @@ function setEx(context: CommandContext): void {
     }
   }
   if (hash.count === 0) context.keyspace.touch(context.keys[0] as Uint8Array)
-  hash.save()
+  hash.save(expiresAt === PASSED ? 'hdel' : ttl === null ? null : 'hexpire')
   context.out.integer(1)
 }
 

@@ -10,6 +10,7 @@ export const HYPERLOGLOGS: Declarations = {
   pfadd: {
     spec: [-2, writes(1), 'write denyoom fast'],
     help: ['key [element …]', 'Adds elements to a HyperLogLog.'],
+    event: 'pfadd',
     run: add,
   },
   // Redis caches the count in the value. Here that would turn a read into a write, which must go through the log.
@@ -21,6 +22,7 @@ export const HYPERLOGLOGS: Declarations = {
   pfmerge: {
     spec: [-2, { ...stores(1, -1), min: 1 }, 'write denyoom'],
     help: ['key [key …]', 'Merges HyperLogLogs into the first one.'],
+    event: 'pfadd',
     countsHitsIf: () => true,
     run: (context) => {
       context.putString(context.keys[0] as Uint8Array, unionOf(context).encode())

@@ -35,12 +35,14 @@ export const KEYS: Declarations = {
   del: {
     spec: [-2, writes(1, -1), 'write deletes'],
     help: ['key [key …]', 'Deletes keys.'],
+    event: 'del',
     opcode: Code.delete,
     run: deleteAll,
   },
   unlink: {
     spec: [-2, writes(1, -1), 'write fast deletes'],
     help: ['key [key …]', 'Deletes keys.'],
+    event: 'del',
     opcode: Code.delete,
     run: deleteAll,
   },
@@ -57,6 +59,7 @@ export const KEYS: Declarations = {
   rename: {
     spec: [3, writes(1, 2), 'write'],
     help: ['key new-key', 'Renames a key.'],
+    event: 'rename_to',
     run: (context) => {
       checkSource(context)
       transfer(context, { replaces: true, isCopy: false })
@@ -66,6 +69,7 @@ export const KEYS: Declarations = {
   renamenx: {
     spec: [3, writes(1, 2), 'write fast'],
     help: ['key new-key', 'Renames a key if the new key does not exist.'],
+    event: 'rename_to',
     run: (context) => {
       checkSource(context)
       context.out.integer(transfer(context, { replaces: false, isCopy: false }) ? 1 : 0)
@@ -74,6 +78,7 @@ export const KEYS: Declarations = {
   copy: {
     spec: [-3, COPY_KEYS, 'write denyoom'],
     help: ['key new-key [DB index] [REPLACE]', 'Copies a value.'],
+    event: 'copy_to',
     run: (context) => {
       const { replaces } = copyOptions(context, 0)
       if (isSameKey(context)) throw new ReplyError(SAME)
@@ -83,6 +88,7 @@ export const KEYS: Declarations = {
   move: {
     spec: [3, MOVE_KEYS, 'write fast'],
     help: ['key index', 'Moves a key to another database.'],
+    event: 'move_to',
     run: (context) => {
       if (isSameKey(context)) throw new ReplyError(SAME)
       context.out.integer(transfer(context, { replaces: false, isCopy: false }) ? 1 : 0)
@@ -139,6 +145,7 @@ function transfer(context: CommandContext, { replaces, isCopy }: { replaces: boo
   const { entry } = findKey(context)
   if (entry < 0 || (!replaces && findKey(context, 1).entry >= 0)) return false
   if (isSameKey(context)) return true
+  if (!isCopy) keyspace.events?.report(source, context.name === 'move' ? 'move_from' : 'rename_from')
   const { records } = keyspace
   const isCollection = records.isCollection(entry)
   // Any previous value of the target key is deleted as a whole.
@@ -156,6 +163,6 @@ function transfer(context: CommandContext, { replaces, isCopy }: { replaces: boo
     records.stamp(entry),
     isCollection,
   )
-  if (!isCopy) keyspace.remove(source, 0, source.length)
+  if (!isCopy) keyspace.remove(source, 0, source.length, null)
   return true
 }

@@ -23,6 +23,7 @@ export const SORTING: Declarations = {
       'key [BY pattern] [LIMIT offset count] [GET pattern …] [ASC | DESC] [ALPHA] [STORE new-key]',
       'Sorts the elements of a collection.',
     ],
+    event: 'sortstore',
     run: (context) => sort(context, context.keys.length === 2),
   },
   sort_ro: {

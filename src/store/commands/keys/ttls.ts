@@ -27,26 +27,31 @@ export const TTLS: Declarations = {
   expire: {
     spec: [-3, writes(1), 'write fast'],
     help: [`key seconds ${ONLY_IF}`, 'Sets a TTL in seconds.'],
+    event: 'expire',
     run: (context) => expire(context, EX),
   },
   pexpire: {
     spec: [-3, writes(1), 'write fast'],
     help: [`key milliseconds ${ONLY_IF}`, 'Sets a TTL in ms.'],
+    event: 'expire',
     run: (context) => expire(context, PX),
   },
   expireat: {
     spec: [-3, writes(1), 'write fast'],
     help: [`key seconds ${ONLY_IF}`, 'Sets an expiry time in Unix seconds.'],
+    event: 'expire',
     run: (context) => expire(context, EXAT),
   },
   pexpireat: {
     spec: [-3, writes(1), 'write fast'],
     help: [`key milliseconds ${ONLY_IF}`, 'Sets an expiry time in Unix ms.'],
+    event: 'expire',
     run: (context) => expire(context, PXAT),
   },
   persist: {
     spec: [2, writes(1), 'write fast'],
     help: ['key', 'Removes the TTL of a key.'],
+    event: 'persist',
     run: (context) => context.out.integer(changeTtl(context.keyspace, findKey(context), NO_TTL) ? 1 : 0),
   },
   ttl: {

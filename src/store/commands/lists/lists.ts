@@ -1,5 +1,6 @@
 import { equalBytes } from '../../../core/base/bytes.ts'
 import type { Collection } from '../../keyspace/collection.ts'
+import type { KeyEvent } from '../../keyspace/events.ts'
 import { type Entry, entryOf } from '../../tree/entries.ts'
 import { type CommandContext, ReplyError, rangeOf, SYNTAX, shown } from '../handler/command-context.ts'
 import type { Declarations } from '../handler/definition.ts'
@@ -19,32 +20,38 @@ export const LISTS: Declarations = {
   lpush: {
     spec: [-3, writes(1), 'write denyoom fast'],
     help: ['key element [element …]', 'Prepends elements to a list.'],
+    event: 'lpush',
     run: (context) => push(context, 'LEFT'),
   },
   rpush: {
     spec: [-3, writes(1), 'write denyoom fast'],
     help: ['key element [element …]', 'Appends elements to a list.'],
+    event: 'rpush',
     run: (context) => push(context, 'RIGHT'),
   },
   lpushx: {
     spec: [-3, writes(1), 'write denyoom fast'],
     help: ['key element [element …]', 'Prepends elements if the list exists.'],
+    event: 'lpush',
     run: (context) => pushToExisting(context, 'LEFT'),
   },
   rpushx: {
     spec: [-3, writes(1), 'write denyoom fast'],
     help: ['key element [element …]', 'Appends elements if the list exists.'],
+    event: 'rpush',
     run: (context) => pushToExisting(context, 'RIGHT'),
   },
   lpop: {
     spec: [-2, writes(1), 'write fast'],
     help: ['key [count]', 'Removes and returns the first elements.'],
+    event: 'lpop',
     pops: { from: 'LEFT', namesKey: false },
     run: (context) => pop(context, 'LEFT'),
   },
   rpop: {
     spec: [-2, writes(1), 'write fast'],
     help: ['key [count]', 'Removes and returns the last elements.'],
+    event: 'rpop',
     pops: { from: 'RIGHT', namesKey: false },
     run: (context) => pop(context, 'RIGHT'),
   },
@@ -66,6 +73,7 @@ export const LISTS: Declarations = {
   lset: {
     spec: [4, writes(1), 'write denyoom'],
     help: ['key index element', 'Replaces the element at an index.'],
+    event: 'lset',
     run: (context) => {
       const list = context.find(context.keys[0], 'list')
       if (list === null) throw new ReplyError('ERR no such key')
@@ -79,6 +87,7 @@ export const LISTS: Declarations = {
   linsert: {
     spec: [5, writes(1), 'write denyoom'],
     help: ['key BEFORE|AFTER pivot element', 'Inserts an element next to a pivot.'],
+    event: 'linsert',
     run: (context) => {
       const where = context.word(0)
       if (where !== 'BEFORE' && where !== 'AFTER') throw new ReplyError(SYNTAX)
@@ -107,6 +116,7 @@ export const LISTS: Declarations = {
   ltrim: {
     spec: [4, writes(1), 'write deletes'],
     help: ['key start stop', 'Trims a list to a range.'],
+    event: 'ltrim',
     run: (context) => {
       const [start, end] = [context.number(0), context.number(1)]
       const list = context.find(context.keys[0], 'list')
@@ -122,6 +132,7 @@ export const LISTS: Declarations = {
   lrem: {
     spec: [4, writes(1), 'write'],
     help: ['key count element', 'Removes occurrences of an element.'],
+    event: 'lrem',
     run: (context) => {
       const count = context.number(0)
       const list = context.find(context.keys[0], 'list')
@@ -139,16 +150,19 @@ export const LISTS: Declarations = {
   lmove: {
     spec: [5, writes(1, 2), 'write denyoom'],
     help: ['key new-key LEFT|RIGHT LEFT|RIGHT', 'Moves an element to a list.'],
+    event: null,
     run: (context) => move(context, endOf(context, 0), endOf(context, 1)),
   },
   rpoplpush: {
     spec: [3, writes(1, 2), 'write denyoom'],
     help: ['key new-key', 'Legacy form of LMOVE.'],
+    event: null,
     run: (context) => move(context, 'RIGHT', 'LEFT'),
   },
   lmpop: {
     spec: [-4, writes(counted(1)), 'write'],
     help: ['numkeys key [key …] LEFT|RIGHT [COUNT count]', 'Pops elements from the first non-empty list.'],
+    event: null,
     pops: { from: 'argument', namesKey: true },
     run: (context) => {
       const end = endOf(context, 1)
@@ -159,6 +173,7 @@ export const LISTS: Declarations = {
   blpop: {
     spec: [-3, writes(1, -2), 'write'],
     help: ['key [key …] timeout', 'Blocking variant of LPOP.'],
+    event: 'lpop',
     blocks: { type: 'list', timeoutAt: -1 },
     pops: { from: 'LEFT', namesKey: true },
     run: (context) => popOne(context, 'LEFT'),
@@ -166,6 +181,7 @@ export const LISTS: Declarations = {
   brpop: {
     spec: [-3, writes(1, -2), 'write'],
     help: ['key [key …] timeout', 'Blocking variant of RPOP.'],
+    event: 'rpop',
     blocks: { type: 'list', timeoutAt: -1 },
     pops: { from: 'RIGHT', namesKey: true },
     run: (context) => popOne(context, 'RIGHT'),
@@ -173,18 +189,21 @@ export const LISTS: Declarations = {
   blmove: {
     spec: [6, writes(1, 2), 'write'],
     help: ['key new-key LEFT|RIGHT LEFT|RIGHT timeout', 'Blocking variant of LMOVE.'],
+    event: null,
     blocks: { type: 'list', timeoutAt: -1, isOnFirstKey: true },
     run: (context) => move(context, endOf(context, 0), endOf(context, 1)),
   },
   brpoplpush: {
     spec: [4, writes(1, 2), 'write'],
     help: ['key new-key timeout', 'Legacy form of BLMOVE.'],
+    event: null,
     blocks: { type: 'list', timeoutAt: -1, isOnFirstKey: true },
     run: (context) => move(context, 'RIGHT', 'LEFT'),
   },
   blmpop: {
     spec: [-5, writes(counted(2)), 'write'],
     help: ['timeout numkeys key [key …] LEFT|RIGHT [COUNT count]', 'Blocking variant of LMPOP.'],
+    event: null,
     blocks: { type: 'list', timeoutAt: 1 },
     pops: { from: 'argument', namesKey: true },
     run: (context) => {
@@ -206,10 +225,10 @@ function pushToExisting(context: CommandContext, end: End): void {
   context.out.integer(list?.count ?? 0)
 }
 
-function add(list: Collection, end: End, elements: readonly Uint8Array[]): void {
+function add(list: Collection, end: End, elements: readonly Uint8Array[], event?: KeyEvent): void {
   const tree = list.elements
   for (const element of elements) tree.insert(end === 'LEFT' ? 0 : tree.count, entryOf(null, element))
-  list.save()
+  list.save(event)
 }
 
 function pop(context: CommandContext, end: End): void {
@@ -228,7 +247,11 @@ function writeElement(context: CommandContext, list: Collection, end: End): void
   const entry = list.elements.at(rank)
   context.out.bytes(entry.bytes, entry.valueStart, entry.end)
   list.elements.splice(rank, rank + 1)
-  list.save()
+  list.save(popEvent(end))
+}
+
+function popEvent(end: End): KeyEvent {
+  return end === 'LEFT' ? 'lpop' : 'rpop'
 }
 
 /** Pops up to `count` elements, and writes them as an array. */
@@ -241,7 +264,7 @@ function take(context: CommandContext, list: Collection, end: End, count: number
   for (const entry of entries) context.out.bytes(entry.bytes, entry.valueStart, entry.end)
   if (taken === 0) return
   elements.splice(from, from + taken)
-  list.save()
+  list.save(popEvent(end))
 }
 
 /** Pops from the first list that exists. The reply is its key, and an array of the elements. */
@@ -278,8 +301,10 @@ function move(context: CommandContext, from: End, to: End): void {
   list.elements.splice(rank, rank + 1)
   // A list that is rotated must not be saved in between: it would lose its TTL while it is empty.
   const isRotation = equalBytes(source, 0, source.length, target, 0, target.length)
-  if (!isRotation) list.save()
-  add(isRotation ? list : context.open(target, 'list'), to, [element])
+  // Redis reports the push first.
+  context.keyspace.events?.report(target, to === 'LEFT' ? 'lpush' : 'rpush')
+  if (!isRotation) list.save(popEvent(from))
+  add(isRotation ? list : context.open(target, 'list'), to, [element], isRotation ? popEvent(from) : null)
   context.out.bytes(element)
 }
 

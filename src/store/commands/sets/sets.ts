@@ -16,6 +16,7 @@ export const SETS: Declarations = {
   sadd: {
     spec: [-3, writes(1), 'write denyoom fast'],
     help: ['key member [member …]', 'Adds members.'],
+    event: 'sadd',
     run: (context) => {
       const set = context.open(context.keys[0], 'set')
       let count = 0
@@ -27,6 +28,7 @@ export const SETS: Declarations = {
   srem: {
     spec: [-3, writes(1), 'write fast'],
     help: ['key member [member …]', 'Removes members.'],
+    event: 'srem',
     run: (context) => {
       const set = context.find(context.keys[0], 'set')
       let count = 0
@@ -66,6 +68,7 @@ export const SETS: Declarations = {
   smove: {
     spec: [4, writes(1, 2), 'write fast'],
     help: ['key new-key member', 'Moves a member to another set.'],
+    event: 'srem',
     run: (context) => {
       const [from, to] = context.keys as [Uint8Array, Uint8Array]
       const set = context.find(from, 'set')
@@ -77,7 +80,7 @@ export const SETS: Declarations = {
       if (isThere) {
         set.save()
         const target = context.open(to, 'set')
-        if (add(target, member)) target.save()
+        if (add(target, member)) target.save('sadd')
       }
       context.out.integer(isThere ? 1 : 0)
     },
@@ -85,6 +88,7 @@ export const SETS: Declarations = {
   spop: {
     spec: [-2, writes(1), 'write fast'],
     help: ['key [count]', 'Removes and returns random members.'],
+    event: 'spop',
     run: (context) => {
       const { out, args } = context
       const count = args.length > 0 ? context.count(0, 0, 'ERR value is out of range, must be positive') : null
@@ -136,16 +140,19 @@ export const SETS: Declarations = {
   sinterstore: {
     spec: [-3, stores(1, -1), 'write denyoom'],
     help: ['new-key key [key …]', 'Stores the result of SINTER.'],
+    event: 'sinterstore',
     run: (context) => store(context, intersectionOf(context, context.keys.slice(1))),
   },
   sunionstore: {
     spec: [-3, stores(1, -1), 'write denyoom'],
     help: ['new-key key [key …]', 'Stores the result of SUNION.'],
+    event: 'sunionstore',
     run: (context) => store(context, unionOf(context, context.keys.slice(1))),
   },
   sdiffstore: {
     spec: [-3, stores(1, -1), 'write denyoom'],
     help: ['new-key key [key …]', 'Stores the result of SDIFF.'],
+    event: 'sdiffstore',
     run: (context) => store(context, differenceOf(context, context.keys.slice(1))),
   },
   sintercard: {

@@ -39,6 +39,7 @@ export const COMBINED_SETS: Declarations = {
       'new-key numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]',
       'Stores the result of ZUNION.',
     ],
+    event: 'zunionstore',
     run: (context) => store(context, union),
   },
   zinterstore: {
@@ -47,11 +48,13 @@ export const COMBINED_SETS: Declarations = {
       'new-key numkeys key [key …] [WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]',
       'Stores the result of ZINTER.',
     ],
+    event: 'zinterstore',
     run: (context) => store(context, common),
   },
   zdiffstore: {
     spec: [-4, stores(withDestination(inputs(2))), 'write denyoom'],
     help: ['new-key numkeys key [key …]', 'Stores the result of ZDIFF.'],
+    event: 'zdiffstore',
     run: (context) => store(context, difference),
   },
   zintercard: {

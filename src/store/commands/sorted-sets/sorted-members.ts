@@ -70,13 +70,13 @@ export function removeMember(set: Collection, member: Uint8Array): boolean {
 }
 
 /** Removes the members with the ranks `[from, to)`, and saves the set if there are any. */
-export function removeRanks(set: Collection, from: number, to: number): void {
+export function removeRanks(set: Collection, from: number, to: number, event?: string): void {
   if (from === to) return
   if (to - from === set.count) set.elements.splice(from, to)
   else if (2 * (to - from) > set.count) set.elements.retain(isOutside(rankTree(set), from, to))
   else for (const entry of rankTree(set).entries(from, to)) set.elements.delete(memberKeyOf(entry))
   rankTree(set).splice(from, to)
-  set.save()
+  set.save(event)
 }
 
 /** Returns a test for whether an entry of the first tree has none of the ranks `[from, to)`. */

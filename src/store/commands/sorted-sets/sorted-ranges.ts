@@ -36,6 +36,7 @@ export const SORTED_RANGES: Declarations = {
   zrangestore: {
     spec: [-5, stores(1, 2), 'write denyoom'],
     help: ['new-key key min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]', 'Stores the result of ZRANGE.'],
+    event: 'zrangestore',
     run: storeRange,
   },
   zrevrange: {
@@ -66,16 +67,19 @@ export const SORTED_RANGES: Declarations = {
   zremrangebyrank: {
     spec: [4, writes(1), 'write deletes'],
     help: ['key start stop', 'Removes the members in a rank range.'],
+    event: 'zremrangebyrank',
     run: (context) => removeRange(context, rankBounds(context, false)),
   },
   zremrangebyscore: {
     spec: [4, writes(1), 'write deletes'],
     help: ['key min max', 'Removes the members in a score range.'],
+    event: 'zremrangebyscore',
     run: (context) => removeRange(context, scoreBounds(context, 0, 1)),
   },
   zremrangebylex: {
     spec: [4, writes(1), 'write deletes'],
     help: ['key min max', 'Removes the members in a lexicographic range.'],
+    event: 'zremrangebylex',
     run: (context) => removeRange(context, memberBounds(context, 0, 1)),
   },
 }

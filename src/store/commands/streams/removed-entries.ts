@@ -12,6 +12,7 @@ export const REMOVED_ENTRIES: Declarations = {
   xdel: {
     spec: [-3, writes(1), 'write fast'],
     help: ['key id [id …]', 'Deletes entries.'],
+    event: 'xdel',
     run: (context) => {
       const found = context.find(context.keys[0], 'stream')
       if (found === null) return context.out.integer(0)
@@ -25,6 +26,7 @@ export const REMOVED_ENTRIES: Declarations = {
   xdelex: {
     spec: [-5, writes(1), 'write fast'],
     help: ['key [KEEPREF | DELREF | ACKED] IDS numids id [id …]', 'Deletes entries; can also clear group references.'],
+    event: 'xdel',
     run: (context) => {
       const found = context.find(context.keys[0], 'stream')
       const { ids, mode } = idsOf(context, 0)
@@ -34,6 +36,7 @@ export const REMOVED_ENTRIES: Declarations = {
   xackdel: {
     spec: [-6, writes(1), 'write fast'],
     help: ['key group [KEEPREF | DELREF | ACKED] IDS numids id [id …]', 'Acknowledges and deletes entries.'],
+    event: 'xdel',
     countsHitsIf: () => true,
     run: (context) => {
       const { stream, group } = findGroup(context, context.keys[0], context.args[0])
@@ -47,6 +50,7 @@ export const REMOVED_ENTRIES: Declarations = {
       'key MAXLEN|MINID threshold [LIMIT count] [KEEPREF | DELREF | ACKED]',
       'Deletes the oldest entries; = or ~ may precede the threshold.',
     ],
+    event: 'xtrim',
     deletesIf: (call) => !call.args.some((_, at) => call.word(at) === 'ACKED' || call.word(at) === 'DELREF'),
     run: (context) => {
       const { trim } = trimOf(context, false)
@@ -122,20 +126,21 @@ function each(
   const ids = stream === null ? [] : texts.map((text) => readId(text))
   const groups = stream === null || mode === 'KEEPREF' ? [] : groupsOf(stream)
   out.array(texts.length)
-  let hasChanged = false
+  let [hasChanged, hasDeleted] = [false, false]
   for (const at of texts.keys()) {
     const id = ids[at]
     if (stream === null || id === undefined || group?.acknowledge(id) === false) out.integer(Code.absent)
     else {
       let code: number = Code.needed
       if (release(groups, mode, id)) code = stream.delete(id) ? Code.deleted : Code.absent
+      hasDeleted ||= code === Code.deleted
       // `DELREF` may remove pending IDs even if the entry no longer exists.
-      hasChanged ||= group !== null || code === Code.deleted || mode === 'DELREF'
+      hasChanged ||= group !== null || hasDeleted || mode === 'DELREF'
       // An entry that was pending for the group is never reported as absent.
       out.integer(group === null ? code : Math.abs(code))
     }
   }
-  if (hasChanged) stream?.save()
+  if (hasChanged) stream?.save(hasDeleted ? undefined : null)
 }
 
 export interface Trim {

@@ -18,6 +18,7 @@ export const STREAMS: Declarations = {
         '[field value …]',
       'Adds an entry.',
     ],
+    event: 'xadd',
     drawsTime: true,
     run: add,
   },
@@ -39,6 +40,7 @@ export const STREAMS: Declarations = {
   xsetid: {
     spec: [-3, writes(1), 'write fast'],
     help: ['key last-id [ENTRIESADDED count] [MAXDELETEDID id]', 'Sets the last id of a stream.'],
+    event: 'xsetid',
     run: setId,
   },
   xread: {
@@ -82,8 +84,9 @@ function add(context: CommandContext): void {
   stream.entries.insert(stream.entries.count, entryOf(keyOf(id), packed(fields)))
   stream.last = id
   stream.added++
-  if (trim !== null) trimmed(stream, trim)
+  const isTrimmed = trim !== null && trimmed(stream, trim) > 0
   stream.save()
+  if (isTrimmed) context.keyspace.events?.report(context.keys[0] as Uint8Array, 'xtrim')
   out.text(idText(id))
 }
 

@@ -34,11 +34,13 @@ export const STREAM_GROUPS: Declarations = {
   'xgroup|create': {
     spec: [-4, writes(1), 'write denyoom'],
     help: ['key group id|$ [MKSTREAM] [ENTRIESREAD entries-read]', 'Creates a consumer group.'],
+    event: 'xgroup-create',
     run: create,
   },
   'xgroup|setid': {
     spec: [-4, writes(1), 'write'],
     help: ['key group id|$ [ENTRIESREAD entries-read]', 'Sets the last delivered ID.'],
+    event: 'xgroup-setid',
     run: (context) => {
       const read = readCount(context, 2)
       const { stream, group } = groupOf(context)
@@ -52,6 +54,7 @@ export const STREAM_GROUPS: Declarations = {
   'xgroup|destroy': {
     spec: [3, writes(1), 'write'],
     help: ['key group', 'Deletes a group.'],
+    event: 'xgroup-destroy',
     run: (context) => {
       const found = context.find(context.keys[0], 'stream')
       if (found === null) throw new ReplyError(NO_KEY)
@@ -68,6 +71,7 @@ export const STREAM_GROUPS: Declarations = {
   'xgroup|createconsumer': {
     spec: [4, writes(1), 'write denyoom'],
     help: ['key group consumer', 'Creates a consumer.'],
+    event: 'xgroup-createconsumer',
     run: (context) => {
       const { stream, group } = groupOf(context)
       const isNew = group.consumer(context.args[1] as Uint8Array) === null
@@ -81,6 +85,7 @@ export const STREAM_GROUPS: Declarations = {
   'xgroup|delconsumer': {
     spec: [4, writes(1), 'write'],
     help: ['key group consumer', 'Deletes a consumer.'],
+    event: 'xgroup-delconsumer',
     run: (context) => {
       const { stream, group } = groupOf(context)
       const consumer = group.consumer(context.args[1] as Uint8Array)
@@ -94,6 +99,7 @@ export const STREAM_GROUPS: Declarations = {
       'GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key …] id [id …]',
       'Reads entries as a consumer of a group.',
     ],
+    event: null,
     blocks: { type: 'stream', hasGroup: true },
     countsHitsIf: () => true,
     run: read,
@@ -101,6 +107,7 @@ export const STREAM_GROUPS: Declarations = {
   xack: {
     spec: [-4, writes(1), 'write fast'],
     help: ['key group id [id …]', 'Acknowledges entries.'],
+    event: null,
     countsHitsIf: () => true,
     run: (context) => {
       const { stream, group } = findGroup(context, context.keys[0], context.args[0])
@@ -122,6 +129,7 @@ export const STREAM_GROUPS: Declarations = {
       'key group consumer min-idle-time id [id …] [IDLE ms] [TIME ms] [RETRYCOUNT count] [FORCE] [JUSTID]',
       'Transfers pending entries to a consumer.',
     ],
+    event: null,
     countsHitsIf: () => true,
     run: claim,
   },
@@ -131,6 +139,7 @@ export const STREAM_GROUPS: Declarations = {
       'key group consumer min-idle-time start [COUNT count] [JUSTID]',
       'Scans for idle pending entries and transfers them to a consumer.',
     ],
+    event: null,
     countsHitsIf: () => true,
     run: claimSome,
   },
@@ -193,8 +202,7 @@ function read(context: CommandContext): void {
   writeStreams(context, (at) => {
     const group = groups[at] as ConsumerGroup
     const start = starts[at] as Id | null
-    const present = group.consumer(consumerName) ?? { name: consumerName, activeMs: 0 }
-    group.saveConsumer({ ...present, seenMs: context.nowMs })
+    markSeen(context, at, group, consumerName)
     let hasReply = true
     if (start === null) hasReply = deliverNew(context, at, group, consumerName, count, isSilent)
     else {
@@ -280,6 +288,13 @@ function deliverAgain(
   return count
 }
 
+/** Creates the consumer if necessary. Its stream is at key `at`. */
+function markSeen(context: CommandContext, at: number, group: ConsumerGroup, name: Uint8Array): void {
+  const present = group.consumer(name)
+  if (present === null) context.keyspace.events?.report(context.keys[at] as Uint8Array, 'xgroup-createconsumer')
+  group.saveConsumer({ name, activeMs: 0, ...present, seenMs: context.nowMs })
+}
+
 function markActive(context: CommandContext, group: ConsumerGroup, consumer: Uint8Array): void {
   group.saveConsumer({ ...(group.consumer(consumer) as Consumer), activeMs: context.nowMs })
 }
@@ -349,8 +364,7 @@ function claimedGroup(context: CommandContext): { readonly stream: Stream; reado
 /** Returns the name of the claiming consumer, which is created if necessary. */
 function claimer(context: CommandContext, group: ConsumerGroup): Uint8Array {
   const name = newName(context, 1)
-  const present = group.consumer(name) ?? { name, activeMs: 0 }
-  group.saveConsumer({ ...present, seenMs: context.nowMs })
+  markSeen(context, 0, group, name)
   return name
 }
 

@@ -1,5 +1,6 @@
 import { readU64, writeU64 } from '../../../core/base/bytes.ts'
 import type { Collection } from '../../keyspace/collection.ts'
+import type { KeyEvent } from '../../keyspace/events.ts'
 import type { Tree } from '../../tree/tree.ts'
 import { compareIds, FIRST_ID, ID_BYTES, type Id, idIn, keyOf } from './stream-ids.ts'
 
@@ -65,8 +66,8 @@ export class Stream {
     return this.entries.find(keyOf(id)) >= 0
   }
 
-  save(): void {
-    this.collection.save()
+  save(event?: KeyEvent): void {
+    this.collection.save(event)
   }
 
   /** The rank of the first entry whose ID is at least `id`. */

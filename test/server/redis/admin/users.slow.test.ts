@@ -171,13 +171,11 @@ test('messages and keyspace notifications reach only clients that may read them'
   assert.is(await root.ask('publish x/news secret'), ':0')
   assert.is(await other.ask('publish w/news hello'), ':1')
   assert.match((await listener.replies(1))[0] as string, /w\/news.*hello/)
-  // The watch behind the events begins with the first subscription.
-  while (listener.received === '') {
-    await root.ask('set x/1 secret')
-    await root.ask('set r/1 v')
-  }
-  assert.match(listener.received, '__keyspace@0__:r/1 $3 set')
-  assert.not.match(listener.received, 'x/1')
+  await root.ask('sadd x/1 secret')
+  await root.ask('rename x/1 r/1')
+  assert.match((await listener.replies(1)).join(), '__keyspace@0__:r/1 $9 rename_to')
+  await root.ask('del r/1')
+  assert.match((await listener.replies(1)).join(), '__keyspace@0__:r/1 $3 del')
   await listener.ask('punsubscribe')
 })
 

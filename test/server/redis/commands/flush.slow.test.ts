@@ -126,7 +126,7 @@ test('an EXEC that it overtakes aborts', async () => {
   })
 })
 
-test('only the watches and the subscribers of its database lose their place', async () => {
+test('only the watches of its database lose their place, and subscribers get no event', async () => {
   await withKeys(async ({ sites, sleep }) => {
     const library = await sites[1].library()
     const events = [databasePrefix(1), '', 'other', databasePrefix(2)].map((prefix) => {
@@ -149,9 +149,9 @@ test('only the watches and the subscribers of its database lose their place', as
     assert.equal(events.slice(2), [['put'], []])
     assert.equal(
       subscribers.map(({ isOpen }) => isOpen),
-      [true, false, false],
+      [true, true, true],
     )
-    assert.equal(subscribers[0]?.messages, ['set'])
+    assert.equal([subscribers[0]?.messages, subscribers[1]?.messages], [['set'], []])
 
     // Among few keys, a flush reports each of its own.
     const redis = await connect(sites[0], 2)

@@ -1,3 +1,4 @@
+import { databaseOf } from '../../../../src/store/encoding/databases.ts'
 import type { RespVersion } from '../../../../src/store/encoding/resp-writer.ts'
 import type { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { LocalClient } from '../local-client.ts'
@@ -7,9 +8,12 @@ import { keysIn, MEMBERS, UNORDERED } from './random-commands.ts'
 
 type Command = readonly string[]
 
+/** How the store runs a command. A script runs on both sides. */
+export type Way = 'alone' | 'multi' | 'script'
+
 /** A difference between the store and Redis. */
 export interface Difference {
-  /** `reply`, `watch KEY`, `watch in flight KEY`, or the command that inspected a key afterwards. */
+  /** `reply`, `events`, `watch KEY`, `watch in flight KEY`, or the command that inspected a key afterwards. */
   readonly what: string
   readonly ours: string
   readonly theirs: string
@@ -36,8 +40,8 @@ const CONTENTS: { readonly [type: string]: (key: string) => Command[] } = {
 }
 
 /**
- * Runs each command on a store and on a real Redis, and compares the reply, whether the command aborts a `WATCH`, and
- * the whole of each key that it names.
+ * Runs each command on a store and on a real Redis, and compares the reply, whether the command aborts a `WATCH`, its
+ * keyspace events, and the whole of each key that it names.
  *
  * Redis stops its clock during a transaction. So each command runs there behind `TIME` in a transaction, and the store
  * gets that time: TTLs, idle times and delivery times must then be equal to the millisecond.
@@ -45,6 +49,8 @@ const CONTENTS: { readonly [type: string]: (key: string) => Command[] } = {
 export class Differential {
   readonly #redis: RealRedis
   readonly #redisWatcher: RealRedis
+  readonly #redisSubscriber: RealRedis
+  readonly #events: string[] = []
   readonly #client: LocalClient
   readonly #watcher: LocalClient
   /** Its `EXEC` is in flight while the command runs, so its local watch cannot help it. */
@@ -55,6 +61,11 @@ export class Differential {
   constructor(redis: RealRedis, store: KeyValueMachine, version: RespVersion) {
     this.#redis = redis
     this.#redisWatcher = redis.anotherClient()
+    this.#redisSubscriber = redis.anotherClient()
+    store.onKeyEvent((event, stored) => {
+      const [database, key] = databaseOf(stored)
+      this.#events.push(`${database} ${event} ${Buffer.from(key).toString('latin1')}`)
+    })
     this.#client = new LocalClient(store)
     this.#watcher = new LocalClient(store)
     this.#earlyWatcher = new LocalClient(store)
@@ -64,6 +75,9 @@ export class Differential {
 
   /** Removes all keys on both sides. */
   async reset(): Promise<void> {
+    await this.#redis.ask([['config', 'set', 'notify-keyspace-events', 'KEA']])
+    await this.#redisSubscriber.ask([['psubscribe', '__keyevent@*']])
+    await this.#redisSubscriber.messages()
     await this.#redis.ask([['hello', String(this.#version)], ['flushall']])
     this.#client.ask(['flushall'])
   }
@@ -71,15 +85,15 @@ export class Differential {
   /**
    * Returns the first difference, or null.
    * @param watched the key that another client watches meanwhile
-   * @param inMulti the store runs the command in a transaction, too
    */
-  async run(command: Command, watched: string, inMulti = false): Promise<Difference | null> {
+  async run(command: Command, watched: string, way: Way = 'alone'): Promise<Difference | null> {
+    const sent = way === 'script' ? ['eval', 'redis.pcall(unpack(ARGV))', '0', ...command] : command
     this.#watcher.ask(['watch', watched])
     for (const first of [['watch', watched], ['multi']]) this.#earlyWatcher.ask(first)
     const earlyExec = this.#earlyWatcher.send(['exec'])
     await this.#redisWatcher.ask([['watch', watched]])
-    const [theirs] = (await this.#askRedis([command])) as [string]
-    const ours = inMulti ? this.#askInMulti(command) : this.#ask(command)
+    const [theirs] = (await this.#askRedis([sent])) as [string]
+    const ours = way === 'multi' ? this.#askInMulti(sent) : this.#ask(sent)
     const inspections = keysIn(command).flatMap((key) => this.#inspect(key))
     const [[, theirExec], contents] = await Promise.all([
       this.#redisWatcher.ask([['multi'], ['exec']]),
@@ -92,9 +106,15 @@ export class Differential {
       ...inspections.map((one, at) => pairOf(one.join(' '), one, this.#ask(one), contents[at] as string)),
     ]
     for (const [what, ourExec] of Object.entries(execs)) {
-      if (mayDifferForWatch(command, ours, ourExec)) continue
+      if (mayDifferForWatch(command, way === 'script' ? null : ours, ourExec)) continue
       pairs.push(pairOf(`${what} ${watched}`, ['exec'], ourExec, theirExec as string))
     }
+    const messages = (await this.#redisSubscriber.messages()).matchAll(/@(\d+)__:(.+)\r\n\$\d+\r\n(.*)\r\n/g)
+    const events = {
+      ours: this.#events.splice(0).join(),
+      theirs: Array.from(messages, (m) => m.slice(1).join(' ')).join(),
+    }
+    if (!mayDifferInEvents(command, events.theirs)) pairs.push({ what: 'events', ...events })
     return pairs.find((pair) => pair.ours !== pair.theirs) ?? null
   }
 
@@ -126,9 +146,14 @@ export class Differential {
 }
 
 /** See docs/redis-differences.md: only epaxos aborts after two kinds of changes, and only Redis after one read. */
-function mayDifferForWatch([name]: Command, reply: string, ourExec: string): boolean {
+function mayDifferForWatch([name]: Command, reply: string | null, ourExec: string): boolean {
   if (ourExec !== '*-1\r\n') return name === 'pfcount'
-  return name === 'xsetid' || (name === 'bitfield' && /^(\$-1|_)\r$/m.test(reply))
+  return name === 'xsetid' || (name === 'bitfield' && (reply === null || /^(\$-1|_)\r$/m.test(reply)))
+}
+
+/** See docs/redis-differences.md: only Redis stores the keys of an `MSETEX` whose expiry time has passed. */
+function mayDifferInEvents([name]: Command, theirs: string): boolean {
+  return name === 'msetex' && theirs.includes('expired')
 }
 
 function pairOf(what: string, [name = '']: Command, ours: string, theirs: string): Difference {

@@ -286,19 +286,40 @@ const LATER: typeof COMMANDS = {
   'set b': [one('', '1'), maybe(maybe(one('NX', 'XX'))), 'IFNE', one('', '1', member), maybe('GET'), setTtl],
   'delex a': [maybe(one('IFEQ', 'IFNE'), one('', '1', member))],
   delex: [key, maybe(one('IFEQ', 'IFNE'), one('', '1', member))],
+  unlink: [some(key)],
+  move: [key, one('0', '1', '2')],
+  flushdb: [],
+  flushall: [],
+  psetex: [string, ttl, member],
+  msetnx: [some(string, member)],
+  incr: [string],
+  decr: [string],
+  decrby: [string, number],
+  'getex a': [one(all('EX', '7000000'), all('EXAT', atSeconds))],
+  // The members that are popped are random, unless they are none or all.
+  spop: [s, one('0', '100')],
+  blpop: [some(l), '0'],
+  brpop: [some(l), '0'],
+  blmove: [l, l, one('LEFT', 'RIGHT'), one('LEFT', 'RIGHT'), '0'],
+  brpoplpush: [l, l, '0'],
+  blmpop: ['0', keys('l'), one('LEFT', 'RIGHT'), maybe('COUNT', small)],
+  bzpopmin: [some(z), '0'],
+  bzpopmax: [some(z), '0'],
+  bzmpop: ['0', keys('z'), one('MIN', 'MAX'), maybe('COUNT', small)],
 }
 
 const ALL = { ...COMMANDS, ...LATER }
 const NAMES = Object.keys(COMMANDS)
-const ON_ANY_KEY = /^(del|delex|rename|renamenx|copy|p?expire(at)?|persist)$/
+export const ALL_NAMES = Object.keys(ALL)
+const ON_ANY_KEY = /^(del|delex|unlink|move|rename|renamenx|copy|p?expire(at)?|persist)$/
 const STREAMS = /^(x|pexpire x)/
 /** Streams have the most state, so they get most runs. */
 const FAMILIES = [
   /^(h|pexpire h)/,
-  /^(l|rp|sort l|pexpire l)/,
+  /^(l|rp|b[lr]|sort l|pexpire l)/,
   /^(s(?!et|ort|tr)|pexpire s)/,
-  /^(z|sort z|pexpire z)/,
-  /^(set|get|delex|bit|incr|append|mset|strlen)/,
+  /^(b?z|sort z|pexpire z)/,
+  /^(p?set|get|delex|bit|incr|decr|append|mset|strlen)/,
   /^(pf|pexpire p|setnx|lpush$)/,
   /^/,
   STREAMS,
@@ -312,7 +333,7 @@ const FAMILIES = [
  */
 export function randomMix(random: Random): string[] {
   const family = random.pick(FAMILIES)
-  return Object.keys(ALL).filter((name) => random.chance(family.test(name) ? 0.8 : ON_ANY_KEY.test(name) ? 0.4 : 0.01))
+  return ALL_NAMES.filter((name) => random.chance(family.test(name) ? 0.8 : ON_ANY_KEY.test(name) ? 0.4 : 0.01))
 }
 
 /** @param mix the result of {@link randomMix}; by default the commands of format 14 */
@@ -353,4 +374,5 @@ export const UNORDERED: { readonly [name: string]: 1 | 2 } = {
   sinter: 1,
   sunion: 1,
   sdiff: 1,
+  spop: 1,
 }

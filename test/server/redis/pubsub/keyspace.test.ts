@@ -21,11 +21,6 @@ test('a subscriber receives the events of all replicas and databases, without a 
     }, words)
   }
   await listener.ask('psubscribe __key*__:*')
-  // Notifications start with the first subscriber.
-  while (!received.includes('__keyspace@0__:first')) {
-    await writer.ask('set first x')
-    received += listener.take()
-  }
   await writer.ask('set k v px 100')
   await hears('__keyspace@0__:k $3 set')
   await hears('__keyevent@0__:expired $1 k')

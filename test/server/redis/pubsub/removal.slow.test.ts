@@ -30,7 +30,7 @@ test('they stay connected, and get every message and keyspace notification', () 
   withSites(async (all) => {
     const [zero, one, two] = all.sites
     const subscribers = [await subscribe(zero, 'news'), await subscribe(one, 'news')]
-    const events = await subscribe(one, '__keyevent@0__:set')
+    const events = await subscribe(one, '__keyevent@0__:incrby')
     await all.sleep(100)
     await two.redis().call('eval', SCRIPT, 1, 'a', 'before')
     await remove(all)
