@@ -55,6 +55,7 @@ test('a command completes or leaves no trace, and is charged the same whether it
     const [kept, dropped] = [new KeyValueStore(), new KeyValueStore()]
     let changes = 0
     kept.watches.changed = () => void changes++
+    kept.onKeyEvent(() => void changes++)
     const state = () => [kept.stateHash(), kept.liveBytes, kept.size, kept.expiries.nextMs, changes]
     for (const [at, command] of log.entries()) {
       const where = `seed ${seed}, command ${at}`

@@ -171,11 +171,8 @@ test('messages and keyspace notifications reach only clients that may read them'
   assert.is(await root.ask('publish x/news secret'), ':0')
   assert.is(await other.ask('publish w/news hello'), ':1')
   assert.match((await listener.replies(1))[0] as string, /w\/news.*hello/)
-  await root.ask('sadd x/1 secret')
-  await root.ask('rename x/1 r/1')
-  assert.match((await listener.replies(1)).join(), '__keyspace@0__:r/1 $9 rename_to')
-  await root.ask('del r/1')
-  assert.match((await listener.replies(1)).join(), '__keyspace@0__:r/1 $3 del')
+  for (const command of ['set x/1 secret', 'rename x/1 r/1', 'set x/1 secret', 'set r/1 v']) await root.ask(command)
+  assert.match((await listener.replies(2)).join(), /__:r\/1 \$9 rename_to,.*__:r\/1 \$3 set$/)
   await listener.ask('punsubscribe')
 })
 

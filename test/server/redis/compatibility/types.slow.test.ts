@@ -88,6 +88,8 @@ async function compare(program: string, version: RespVersion): Promise<void> {
         const command = randomCommand(random, mix)
         if (lacked.some((words) => words.every((word, at) => word === command[at]))) continue
         if (mayRound(command, (read) => reader.ask(read))) continue
+        // Without its count, it pops a random member.
+        if (command[0] === 'spop' && command.length === 2) continue
         history.push(command.join(' '))
         const keys = keysIn(command)
         const ways: Way[] = /^b[lrz]/.test(command[0] as string) ? ['multi'] : ['alone', 'alone', 'alone', 'multi']
