@@ -9,7 +9,7 @@ import { type KeyPage, MAX_PAGE_ELEMENTS } from '../../tools/dashboard/key-page.
 import { jsonOf } from './collection-routes.ts'
 import { jsonBytes } from './json.ts'
 import { type HttpCall, NO_KEY, read } from './key-routes.ts'
-import { consistencyOf, fieldsOf, limitOf, malformed } from './request.ts'
+import { fieldsOf, limitOf, malformed, parseConsistency } from './request.ts'
 
 const DEFAULT_LIMIT = 100
 
@@ -96,13 +96,13 @@ function integerOf(cursor: string): number {
 /** Responds with a {@link KeyPage}. Throws an `EpaxosError` with code `malformed` for an invalid query. */
 export function browseKey(key: Uint8Array, call: HttpCall): void {
   const fields = fieldsOf(call.head.query, ['cursor', 'limit', 'consistency'])
-  const { cursor = '0', limit = String(DEFAULT_LIMIT), consistency = 'linearizable' } = fields
+  const { cursor = '0', limit = String(DEFAULT_LIMIT), consistency } = fields
   if (!/^\d{1,20}(-\d{1,20})?$/.test(cursor)) throw malformed(BAD_CURSOR)
   const request = {
     key,
     cursor,
     limit: limitOf(limit, MAX_PAGE_ELEMENTS),
-    consistency: consistencyOf(`consistency=${consistency}`),
+    consistency: parseConsistency(consistency),
   }
   pageOf(request, call).then(
     (page) => call.reply.json(page),

@@ -49,6 +49,7 @@ import {
   MAX_HTTP_KEY_BYTES,
   malformed,
   matchesEtag,
+  parseConsistency,
   ttlOf,
 } from './request.ts'
 
@@ -254,7 +255,7 @@ function rangeOf(query: string): RangeRequest {
     ...(after64 !== undefined && { after: Buffer.from(after64, 'base64url') }),
     limit: limitOf(limit, MAX_PAGE_KEYS),
     values: values === 'true',
-    consistency: consistencyOf(consistency === undefined ? '' : `consistency=${consistency}`),
+    consistency: parseConsistency(consistency),
   }
 }
 
@@ -303,7 +304,8 @@ export interface WatchRequest {
 export function watchOf(query: string, last: string): WatchRequest {
   const { prefix = '', present = 'false', token = '' } = fieldsOf(query, ['prefix', 'present', 'token'])
   if (present !== 'true' && present !== 'false') throw malformed('invalid present parameter: must be true or false')
-  return { prefix: keyPart('prefix', prefix), present: present === 'true', token: last || token }
+  // A token has no spaces, so one that was pasted without encoding gets its plus signs back.
+  return { prefix: keyPart('prefix', prefix), present: present === 'true', token: last || token.replaceAll(' ', '+') }
 }
 
 /**

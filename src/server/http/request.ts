@@ -1,6 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { CONSISTENCIES, type Consistency } from '../../consensus/codec/client-messages.ts'
 import type { GroupOptions } from '../../consensus/execution/groups.ts'
+import { fromLatin1, latin1 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { KeyStat } from '../../store/encoding/command-results.ts'
 import { type Condition, TAG_BYTES } from '../../store/encoding/commands.ts'
@@ -46,7 +47,7 @@ export interface Head {
   readonly method: string
   /** The raw path: not percent-decoded, dot segments not resolved. */
   readonly path: string
-  /** The query string, without the question mark. */
+  /** The raw query string, without the question mark. Only {@link fieldsOf} takes it apart. */
   readonly query: string
   readonly host: string
   readonly origin: string
@@ -300,7 +301,7 @@ function decodeBytes(text: string): Uint8Array {
   let length = 0
   for (let i = 0; i < text.length; i++) {
     const character = text.charCodeAt(i)
-    if (character <= 0x20 || character >= 0x7f) throw malformed('invalid key: must be percent-encoded')
+    if (character <= 0x20 || character >= 0x7f) throw malformed('invalid key or parameter: must be percent-encoded')
     if (character !== 0x25) {
       bytes[length++] = character
       continue
@@ -316,10 +317,14 @@ function decodeBytes(text: string): Uint8Array {
 
 /** The consistency that a query requests. Throws `malformed` for any query that requests something else. */
 export function consistencyOf(query: string): Consistency {
-  if (query === '') return 'linearizable'
-  const consistency = CONSISTENCIES.find((name) => query === `consistency=${name}`)
+  return query === '' ? 'linearizable' : parseConsistency(fieldsOf(query, ['consistency']).consistency)
+}
+
+/** Parses the `consistency` parameter. Throws `malformed`. */
+export function parseConsistency(text = 'linearizable'): Consistency {
+  const consistency = CONSISTENCIES.find((name) => name === text)
   if (consistency !== undefined) return consistency
-  throw malformed(`invalid query: must be consistency=${CONSISTENCIES.join(' or consistency=')}`)
+  throw malformed(`invalid consistency: must be one of ${CONSISTENCIES.join(', ')}`)
 }
 
 /** Seconds with up to three decimal places. */
@@ -332,16 +337,19 @@ const TAG = new RegExp(`^"([0-9a-f]{${2 * TAG_BYTES}})"$`)
 
 /** Throws `malformed` if a write has a query that is only valid for reads. */
 export function checkNoRead(query: string): void {
-  const consistency = consistencyOf(query)
+  checkForWrite(consistencyOf(query))
+}
+
+function checkForWrite(consistency: Consistency): void {
   if (consistency !== 'linearizable') throw malformed(`consistency=${consistency} is only valid for reads`)
 }
 
 /** The TTL of `PUT /kv/KEY?ttl=SECONDS`, in ms; undefined if there is none. Throws `malformed`. */
 export function ttlOf(query: string): number | undefined {
   if (query === '') return undefined
-  if (query.startsWith('consistency=')) return void checkNoRead(query)
-  if (!query.startsWith('ttl=')) throw malformed('invalid query for PUT: must be ttl=SECONDS')
-  const seconds = query.slice('ttl='.length)
+  const { ttl: seconds, consistency } = fieldsOf(query, ['ttl', 'consistency'])
+  checkForWrite(parseConsistency(consistency))
+  if (seconds === undefined) return undefined
   const ms = SECONDS.test(seconds) ? Math.round(Number(seconds) * 1000) : 0
   if (ms >= 1) return ms
   throw malformed('invalid ttl: must be a number of seconds, at least 0.001')
@@ -376,16 +384,19 @@ export function conditionOf(header: (name: string) => string, key: Uint8Array): 
   throw malformed('invalid precondition: must be exactly one of If-Match: ETAG, If-Match: *, or If-None-Match: *')
 }
 
-/** The raw parameters of a query string. Throws `malformed` for an unknown or duplicate parameter. */
+/**
+ * Decodes the parameters of a query string, to one character per byte. As in a form, `+` is a space and `%2B` a plus.
+ * Throws `malformed` for an unknown or duplicate parameter, and for invalid percent-encoding.
+ */
 export function fieldsOf<Name extends string>(query: string, names: readonly Name[]): { [name in Name]?: string } {
   const fields: { [name in Name]?: string } = {}
   for (const part of query === '' ? [] : query.split('&')) {
-    const at = part.indexOf('=')
-    const name = names.find((known) => known === part.slice(0, at))
+    const decoded = latin1(decodeBytes(part.replaceAll('+', '%20')))
+    const name = names.find((known) => decoded.startsWith(`${known}=`))
     if (name === undefined)
       throw malformed(`invalid query parameter: must be NAME=VALUE, where NAME is one of ${names.join(', ')}`)
     if (fields[name] !== undefined) throw malformed(`duplicate query parameter: ${name}`)
-    fields[name] = part.slice(at + 1)
+    fields[name] = decoded.slice(name.length + 1)
   }
   return fields
 }
@@ -396,9 +407,9 @@ export function limitOf(text: string, max: number): number {
   throw malformed(`invalid limit: must be an integer from 1 to ${max}`)
 }
 
-/** Decodes a query parameter to bytes. Browsers encode a space as `+`, and a plus as `%2B`. */
+/** The bytes of a parameter from {@link fieldsOf} that is a key, or a part of one. Throws `too_large`. */
 export function keyPart(name: string, text: string): Uint8Array {
-  const bytes = decodeBytes(text.replaceAll('+', '%20'))
+  const bytes = fromLatin1(text)
   if (bytes.length <= MAX_HTTP_KEY_BYTES) return bytes
   throw new EpaxosError(
     ErrorCode.tooLarge,

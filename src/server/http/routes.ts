@@ -30,7 +30,8 @@ import { instancesOf } from './peer-queries.ts'
 import {
   CLIENT_PATH,
   checkNoRead,
-  consistencyOf,
+  fieldsOf,
+  parseConsistency,
   type Head,
   malformed,
   NO_WEBSOCKET,
@@ -170,8 +171,10 @@ export class Routes {
     if (target.name === 'watch') return this.#afterChange(reply, () => this.#watch(call))
     if (target.name === 'instances')
       return void this.#port.diagnostics.histories(reply, instancesOf(target.instance, query))
-    const isForWrites = target.name === 'readyz' && query === 'for=writes'
-    if (!isForWrites) consistencyOf(query)
+    const fields = fieldsOf(query, target.name === 'readyz' ? ['for', 'consistency'] : ['consistency'])
+    parseConsistency(fields.consistency)
+    const isForWrites = fields.for !== undefined
+    if (isForWrites && fields.for !== 'writes') throw malformed('invalid for parameter: must be writes')
     if (target.name === 'livez') return reply.json({ live: true })
     if (target.name === 'page') return this.#port.diagnostics.page(reply)
     if (target.name === 'events') return this.#events(call)
