@@ -246,9 +246,17 @@ export class Client<Machine = unknown> {
    * Watches the keys with a prefix; iterate with `for await`. Each change is delivered at least once, in order per key,
    * even across failovers. {@link Watch.token} marks the position, so that a later watch can resume on any replica. The
    * watch ends on `break`, when its signal aborts, or when it or the client is closed.
+   *
+   * It covers the later writes of this client, and those of any client after {@link Watch.ready}. Later writes wait for
+   * its start, for at most half of `requestTimeoutMs`. If one cannot wait longer, the watch begins with `compacted`.
    */
   watch(prefix: Bytes = '', options: WatchOptions & Abortable = {}): Watch {
-    return this.#watches.watch(prefix, ...takeSignal(options, this.#signals))
+    return this.#watches.watch(prefix, ...takeSignal(options, this.#signals), this.#pipeline)
+  }
+
+  /** @internal See `LeaseStore.watchLazily`. */
+  watchLazily(prefix: string): Watch {
+    return this.#watches.watch(prefix, {}, this.#signals)
   }
 
   /**

@@ -6,6 +6,7 @@ import { systemPlatform } from './platform.ts'
 
 export type { Abortable } from '../consensus/base/abort.ts'
 export { encodeGroup, type GroupOptions } from '../consensus/execution/groups.ts'
+export type { KeyType } from '../consensus/execution/machine.ts'
 export { ResultReader, Status as ResultStatus } from '../consensus/execution/results.ts'
 export type { Change, Watch, WatchOptions } from '../consensus/execution/watch.ts'
 export { CallError, CommandError, EpaxosError, ErrorCode, type Outcome } from '../core/base/errors.ts'

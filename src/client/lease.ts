@@ -39,7 +39,8 @@ export interface LeaseStore {
   get(key: string, options: ReadOptions): Promise<string | null>
   ttl(key: string): Promise<number | null>
   transaction(transaction: Transaction): Promise<TransactionResponse>
-  watch(prefix: string): Watch
+  /** Starts when it is iterated, so that no write waits for it, such as the renewal of another lock. */
+  watchLazily(prefix: string): Watch
 }
 
 /** A key may expire this much early, because the replicas' clocks differ. */

@@ -87,7 +87,7 @@ export class Leases {
   /** @param store a view of the client with the signals that end the iteration */
   leaders(name: string, store: LeaseStore): AsyncGenerator<Leader | null, void, undefined> {
     const keys = leaseKeys('leaders', name)
-    const watch = store.watch(keys.holder)
+    const watch = store.watchLazily(keys.holder)
     return closingOnReturn(watch, this.#leaders(keys, watch, store))
   }
 
@@ -96,7 +96,7 @@ export class Leases {
     try {
       for await (const { changes } of watch.batches()) {
         // Skip the leader's periodic renewals.
-        const isSame = changes.every(({ type, valueBytes }) => type === 'put' && utf8(valueBytes) === last)
+        const isSame = changes.every(({ type, value }) => type === 'put' && value === last)
         if (isSame && lastTerm >= 0) continue
         const { results } = await store.transaction({ then: [{ get: keys.holder }, { get: keys.token }] })
         const [holder, token] = (results as { value: Uint8Array | null }[]).map(({ value }) => value && utf8(value))

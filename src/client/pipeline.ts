@@ -3,6 +3,7 @@ import { RETRY_ELSEWHERE } from '../consensus/codec/client-messages.ts'
 import { MAX_GROUP_BYTES } from '../consensus/codec/limits.ts'
 import { encodeExpire, encodeOpen } from '../consensus/execution/groups.ts'
 import { Status } from '../consensus/execution/results.ts'
+import { WriteHolds } from '../consensus/execution/write-holds.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { Congestion, costAt } from './congestion.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
@@ -82,6 +83,7 @@ export class Pipeline {
   #isMixed = false
   readonly #congestion: Congestion
   #pausing = false
+  readonly #holds: WriteHolds
   /** All groups that are not settled, and their size. */
   readonly #open = new Set<RequestGroup>()
   #openBytes = 0
@@ -106,6 +108,7 @@ export class Pipeline {
     this.#platform = platform
     this.#congestion = new Congestion(MAX_IN_FLIGHT_BYTES, () => platform.random())
     const { session, firstRequest, requestTimeoutMs, ...failover } = options
+    this.#holds = new WriteHolds(platform, requestTimeoutMs)
     this.#stream = typeof session === 'string' ? new RequestStream(session, firstRequest) : null
     this.failover = new Failover(urls, failover, platform, {
       wanted: () => this.#open.size > 0,
@@ -151,6 +154,15 @@ export class Pipeline {
       this.#batchedBytes += command.length
       this.#flushSoon()
     })
+  }
+
+  /** See `HoldWrites`. */
+  holdWrites(): () => boolean {
+    const release = this.#holds.add(this.#called)
+    return () => {
+      this.#flushSoon()
+      return release()
+    }
   }
 
   /** The read token of all responses so far; empty before the first. */
@@ -330,14 +342,19 @@ export class Pipeline {
     this.#isMixed = false
     const [waiting] = this.#waiting
     const next = this.#unordered.size === 0 ? this.#stream?.peek(connection) : undefined
-    if (next !== undefined && (waiting === undefined || next.order < waiting.order)) {
+    if (next !== undefined && (waiting === undefined || next.order < waiting.order) && !this.#isHeld(next)) {
       this.#stream?.take(next)
       return next
     }
     const mustWait = waiting?.writes && [...this.#unordered].some((group) => group.connection !== null && group.writes)
-    if (!mustWait) return this.#waiting.shift()
+    if (!mustWait && (waiting === undefined || !this.#isHeld(waiting))) return this.#waiting.shift()
     const at = this.#waiting.findIndex(({ writes }) => !writes)
     return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
+  }
+
+  /** Whether the group must wait for the start of a watch. The ticks notice when it has waited long enough. */
+  #isHeld(group: RequestGroup): boolean {
+    return group.writes && !this.#holds.admit((group.entries.at(-1) as PendingCommand).order)
   }
 
   /** Whether sending is paused. If so, schedules the next attempt. */

@@ -169,7 +169,7 @@ export class Waiter {
   async #gone(key: string): Promise<string> {
     this.throwIfGivenUp()
     const { store } = this.#options
-    const watch = store.watch(key)
+    const watch = store.watchLazily(key)
     this.#watch = watch
     const { length } = new TextEncoder().encode(key)
     let stopChecking: (() => void) | undefined
@@ -182,7 +182,7 @@ export class Waiter {
           // The watch is by prefix, so skip longer keys.
           if (keyBytes.length !== length) continue
           if (type === 'delete') return value
-          value = utf8(valueBytes)
+          if (valueBytes !== null) value = utf8(valueBytes)
         }
         // This read sees the transaction that queued this waiter, so an entry ahead of it that is absent has left.
         const now = await store.get(key, { consistency: 'min' })

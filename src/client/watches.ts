@@ -5,6 +5,7 @@ import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
 import { Failover, type FailoverOptions } from './failover.ts'
+import type { Pipeline } from './pipeline.ts'
 import type { Platform } from './platform.ts'
 
 /** An idle watch gets a response every few seconds, so its connection tolerates longer silence. */
@@ -38,12 +39,15 @@ export class Watches {
     this.#options = options
   }
 
-  watch(prefix: Bytes, options: WatchOptions, signals: Signals): Watch {
-    const ask: WatchPoll = (group, isOpen) => this.#ask(group, isOpen)
-    const watch: Watch = new Watch(prefix, options, ask, () => {
+  /** @param pipeline the watch covers its later writes, and starts on its connection, which is open already */
+  watch(prefix: Bytes, options: WatchOptions, signals: Signals, pipeline?: Pipeline): Watch {
+    const ask: WatchPoll = (group, isOpen, isStart) =>
+      this.#ask(group, isOpen, isStart ? (pipeline?.failover.current ?? null) : null)
+    const ended = () => {
       stopListening()
       this.#ended(watch)
-    })
+    }
+    const watch: Watch = new Watch(prefix, options, ask, ended, pipeline && (() => pipeline.holdWrites()))
     const isAborted = firstAborted(signals) !== undefined
     const stopListening = onAbort(signals, () => watch.close())
     if (this.#closed || isAborted) watch.close()
@@ -73,9 +77,10 @@ export class Watches {
     for (const wake of this.#waiting.splice(0)) wake()
   }
 
-  async #ask(group: Uint8Array, isOpen: () => boolean): Promise<Uint8Array | null> {
-    while (isOpen()) {
-      const connection = await this.#connect()
+  /** @param first the connection for the first attempt, instead of that of the watches */
+  async #ask(group: Uint8Array, isOpen: () => boolean, first: Connection | null): Promise<Uint8Array | null> {
+    for (let given = first; isOpen(); given = null) {
+      const connection = given?.closed === false ? given : await this.#connect()
       if (connection === null || !isOpen()) continue
       const response = await asked(connection, group)
       if (response instanceof Uint8Array) {

@@ -14,6 +14,7 @@ export type {
   IncrementalSnapshot,
   KeyedHashing,
   KeyspaceSupport,
+  KeyType,
   Lifecycle,
   MachineExpiries,
   MachineFactory,

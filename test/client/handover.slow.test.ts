@@ -43,8 +43,8 @@ class CountingStore implements LeaseStore {
     return new Promise<null>(() => {})
   }
 
-  watch(prefix: string) {
-    return this.#db.watch(prefix)
+  watchLazily(prefix: string) {
+    return this.#db.watchLazily(prefix)
   }
 
   async #counted<T>(request: Promise<T>): Promise<T> {
@@ -91,7 +91,7 @@ test('a waiter finds a release that precedes its watch, even if it reads from a 
   const lagging: LeaseStore = {
     get: async () => 'the former holder',
     ttl: (key) => db.ttl(key),
-    watch: (prefix) => db.watch(prefix),
+    watchLazily: (prefix) => db.watchLazily(prefix),
     async transaction(transaction) {
       const response = await db.transaction(transaction)
       await holder.release()

@@ -135,7 +135,9 @@ async function assertEnds(db: Client, other: Client, stop: () => Promise<unknown
   await other.lock('theirs', { ttlMs: 600_000 })
   const waiting = db.lock('theirs').catch(failureOf)
   await until(async () => (await db.get('locks/theirs/last')) !== null, 'the waiter')
-  const watching = db.watch('none/')[Symbol.asyncIterator]().next()
+  const watch = db.watch('none/')
+  await watch.ready
+  const watching = watch[Symbol.asyncIterator]().next()
   await stop()
   assert.equal([await waiting, (await watching).done, lock.held], ['closed refused', true, false])
   assert.ok(lock.signal.aborted)

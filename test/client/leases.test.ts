@@ -52,7 +52,7 @@ class OneLock implements LeaseStore {
     return this.get()
   }
 
-  watch(): never {
+  watchLazily(): never {
     throw new Error('no waiter is expected')
   }
 }

@@ -14,6 +14,7 @@ export const watch = {
     'Each line has tab-separated fields: `put`, `delete` or `expired`, the key, and the value of a put. If the',
     'replica fails, the watch resumes on another one without missing changes. Replicas retain only recent changes:',
     'if the watch falls too far behind, it prints `missed`, followed by all existing keys.',
+    'A collection or a paged string has its type in parentheses instead of a value.',
     'Exit codes: 0 stopped with Ctrl-C, 2 usage error, 4 no replica reachable, or request refused.',
   ].join('\n'),
   examples: [

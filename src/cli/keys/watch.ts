@@ -33,6 +33,7 @@ function lineOf(change: Change): string {
   if (change.type === 'current') return ''
   if (change.type === 'compacted') return 'missed\tall existing keys follow\n'
   const { put, put64, value, value64, delete: gone, delete64 } = changeJson(change) as Record<string, string>
-  if (change.type === 'put') return `put\t${shownText(put, put64)}\t${shownText(value, value64)}\n`
+  const shown = change.omitted ? `(${change.keyType})` : shownText(value, value64)
+  if (change.type === 'put') return `put\t${shownText(put, put64)}\t${shown}\n`
   return `${change.expired ? 'expired' : 'delete'}\t${shownText(gone, delete64)}\n`
 }

@@ -23,7 +23,7 @@ export function unreadableFormatText(version: number): string {
  * The version of the client protocol. A client and a replica use the lower of their two versions, so newer features are
  * sent only to those that support them.
  */
-export const CLIENT_VERSION = 8
+export const CLIENT_VERSION = 9
 export const OLDEST_CLIENT_VERSION = 8
 
 /** A cluster id is a hash of the incarnations of the initial members. */

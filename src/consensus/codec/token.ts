@@ -128,6 +128,11 @@ export function decodeWatchToken(
   return { seen, log, position: Number(position), after: key === undefined ? null : decodeKey(key) }
 }
 
+/** Turns the token of a watch that is not listing keys into one that lists them all, and misses no change either. */
+export function withListing(token: string): string {
+  return token + encodeKey(new Uint8Array(0))
+}
+
 function runOf(text: string): SlotRange {
   const [row, first, count] = text.split(/[:+]/).map(Number) as [number, number, number]
   return { row, first, count }

@@ -1,8 +1,10 @@
 import { isBytes, latin1, readU32, writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { withListing } from '../codec/token.ts'
 import { assertNames } from './arguments.ts'
 import { GroupReader } from './group-reader.ts'
 import { encodeGroup, GROUP_KIND_AT, GroupKind } from './groups.ts'
+import type { KeyType } from './machine.ts'
 
 /**
  * A watch is a long poll: the client repeatedly asks a replica for the changes since a token. The request has the
@@ -21,8 +23,17 @@ export const ChangeType = {
   current: 4,
   /** The key was deleted because it expired. */
   expired: 5,
+  /** A put whose value is omitted. The index of the key's type in {@link KEY_TYPES} is added to it. */
+  omitted: 6,
 } as const
-export type ChangeType = (typeof ChangeType)[keyof typeof ChangeType]
+export type ChangeType = number
+
+const KEY_TYPES: readonly KeyType[] = ['string', 'hash', 'set', 'zset', 'list', 'stream']
+
+/** The type of the change that reports a written key. See `ChangeListener` for `omitted`. */
+export function putType(omitted: KeyType | undefined): ChangeType {
+  return omitted === undefined ? ChangeType.put : ChangeType.omitted + Math.max(0, KEY_TYPES.indexOf(omitted))
+}
 
 export const CHANGE_HEADER_BYTES = 9
 
@@ -87,13 +98,23 @@ export function readChanges(result: Uint8Array): { readonly token: string; reado
     const valueStart = keyStart + readU32(result, at + 1)
     const end = valueStart + readU32(result, at + 5)
     const type = result[at] as ChangeType
-    if (type < ChangeType.put || type > ChangeType.expired || keyStart > result.length || end > result.length) {
-      throw malformed()
-    }
+    const isKnown = type >= ChangeType.put && type < ChangeType.omitted + KEY_TYPES.length
+    if (!isKnown || keyStart > result.length || end > result.length) throw malformed()
     changes.push({ type, key: result.subarray(keyStart, valueStart), value: result.subarray(valueStart, end) })
     at = end
   }
   return { token, changes }
+}
+
+/** Returns the end of the change that starts at `at`. */
+export function changeEnd(changes: Uint8Array, at: number): number {
+  return at + CHANGE_HEADER_BYTES + readU32(changes, at + 1) + readU32(changes, at + 5)
+}
+
+/** Rewrites a response in place for a client of protocol version 8, which expects omitted values as empty ones. */
+export function emptyOmitted(result: Uint8Array): void {
+  for (let at = 4 + readU32(result, 0); at < result.length; at = changeEnd(result, at))
+    if ((result[at] as ChangeType) >= ChangeType.omitted) result[at] = ChangeType.put
 }
 
 function malformed(): EpaxosError {
@@ -109,13 +130,13 @@ export interface WatchOptions {
   readonly present?: boolean
 }
 
-const TYPES = {
-  [ChangeType.put]: 'put',
+const TYPES: Readonly<Record<ChangeType, Change['type']>> = {
   [ChangeType.delete]: 'delete',
   [ChangeType.compacted]: 'compacted',
   [ChangeType.current]: 'current',
   [ChangeType.expired]: 'delete',
-} as const
+}
+const NOTHING = new Uint8Array(0)
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /**
@@ -129,14 +150,20 @@ export class Change {
   readonly expired: boolean
   /** Empty for `compacted` and `current`. */
   readonly keyBytes: Uint8Array
-  /** Empty unless the type is `put`. The key-value store also omits it for a collection and for a paged string. */
-  readonly valueBytes: Uint8Array
+  /** The type of the key after a `put`; otherwise null. */
+  readonly keyType: KeyType | null
+  /** Whether this is a `put` without its value, as for a collection and a paged string. Read the key to get it. */
+  readonly omitted: boolean
+  /** Null if the value is {@link omitted}. Empty unless the type is `put`. */
+  readonly valueBytes: Uint8Array | null
 
   constructor({ type, key, value }: RawChange) {
-    this.type = TYPES[type]
+    this.type = TYPES[type] ?? 'put'
     this.expired = type === ChangeType.expired
     this.keyBytes = key
-    this.valueBytes = value
+    this.keyType = this.type === 'put' ? (KEY_TYPES[type - ChangeType.omitted] ?? 'string') : null
+    this.omitted = type >= ChangeType.omitted
+    this.valueBytes = this.omitted ? null : value
   }
 
   /** The key as text. Throws an `EpaxosError` with code `malformed` if it is not valid UTF-8. */
@@ -144,9 +171,9 @@ export class Change {
     return textOf(this.keyBytes)
   }
 
-  /** The value as text. Throws an `EpaxosError` with code `malformed` if it is not valid UTF-8. */
-  get value(): string {
-    return textOf(this.valueBytes)
+  /** The value as text, or null if omitted. Throws an `EpaxosError` with code `malformed` if it is not valid UTF-8. */
+  get value(): string | null {
+    return this.valueBytes === null ? null : textOf(this.valueBytes)
   }
 }
 
@@ -160,9 +187,13 @@ function textOf(bytes: Uint8Array): string {
 
 /**
  * Sends a watch request to a replica, failing over to others until one responds. Resolves with a copy of the result, or
- * with null if polling should stop, which is the case once `isOpen` returns false.
+ * with null if polling should stop, which is the case once `isOpen` returns false. `isStart` marks a request for the
+ * current position, to which a replica responds at once.
  */
-export type WatchPoll = (group: Uint8Array, isOpen: () => boolean) => Promise<Uint8Array | null>
+export type WatchPoll = (group: Uint8Array, isOpen: () => boolean, isStart?: boolean) => Promise<Uint8Array | null>
+
+/** Makes later writes wait (write-holds.ts). The result ends the wait, and returns whether they all have waited. */
+export type HoldWrites = () => () => boolean
 
 /** The changes of one response. The token covers them and all earlier changes. */
 export interface ChangeBatch {
@@ -199,9 +230,15 @@ export class Watch implements AsyncIterable<Change> {
   #token: string
   #closed = false
   #wake: () => void = () => {}
+  #ready: Promise<void> | null = null
+  /** The batch that the start has produced, until it is consumed. */
+  readonly #first: ChangeBatch[] = []
 
-  /** @param ended called once, when the watch is closed */
-  constructor(prefix: string | Uint8Array, options: WatchOptions, poll: WatchPoll, ended = () => {}) {
+  /**
+   * @param end called once, when the watch is closed
+   * @param hold if absent, the watch starts only when it is iterated, and does not cover the writes until then
+   */
+  constructor(prefix: string | Uint8Array, options: WatchOptions, poll: WatchPoll, end = () => {}, hold?: HoldWrites) {
     assertNames('a watch', options, ['token', 'present'])
     const bytes = typeof prefix === 'string' ? new TextEncoder().encode(prefix) : prefix
     if (!isBytes(bytes))
@@ -211,7 +248,43 @@ export class Watch implements AsyncIterable<Change> {
     this.#prefix = new Uint8Array(bytes)
     this.#token = token ?? (present ? FROM_PRESENT : FROM_NOW)
     this.#poll = poll
-    this.#ended = ended
+    this.#ended = end
+    if (this.#token !== FROM_NOW && this.#token !== FROM_PRESENT) this.#ready = Promise.resolve()
+    else if (hold !== undefined) {
+      const release = hold()
+      // The caller may be a callback of the replica, which must not be entered again.
+      this.#ready = Promise.resolve().then(() => this.#start(release))
+      // The iteration reports the error too.
+      this.#ready.catch(() => {})
+    }
+  }
+
+  /**
+   * Resolves once the watch covers all further changes, by any client, or is closed. It waits while no replica is
+   * ready. Rejects with the `CommandError` that also ends the iteration, such as `forbidden`. Awaiting it is optional.
+   */
+  get ready(): Promise<void> {
+    this.#ready ??= this.#start(() => true)
+    return this.#ready
+  }
+
+  /** Gets the position from which the watch reads. Writes wait for it, so the slow listing of keys is left for later. */
+  async #start(release: () => boolean): Promise<void> {
+    try {
+      const result = this.#closed ? null : await this.#next(FROM_NOW)
+      if (result === null) return this.close()
+      const { token } = readChanges(result)
+      const isPresent = this.#token === FROM_PRESENT
+      // A write that has stopped waiting may precede the position.
+      const changes = release() ? [] : [new Change({ type: ChangeType.compacted, key: NOTHING, value: NOTHING })]
+      this.#token = isPresent || changes.length > 0 ? withListing(token) : token
+      if (!isPresent || changes.length > 0) this.#first.push({ changes, token: this.#token })
+    } catch (error) {
+      this.close()
+      throw error
+    } finally {
+      release()
+    }
   }
 
   /** Covers all changes that were consumed so far. Pass it to another watch of the same prefix to resume from there. */
@@ -238,8 +311,10 @@ export class Watch implements AsyncIterable<Change> {
   /** Iterates over the changes in the batches in which a replica sends them. */
   async *batches(): AsyncGenerator<ChangeBatch, void, undefined> {
     try {
+      await this.ready
+      if (!this.#closed) yield* this.#first.splice(0)
       while (!this.#closed) {
-        const result = await this.#next()
+        const result = await this.#next(this.#token)
         if (result === null) return
         const { token, changes } = readChanges(result)
         yield { changes: changes.map((change) => new Change(change)), token }
@@ -251,10 +326,10 @@ export class Watch implements AsyncIterable<Change> {
   }
 
   /** Resolves with the next response, or with null if the watch is closed first. */
-  #next(): Promise<Uint8Array | null> {
+  #next(token: string): Promise<Uint8Array | null> {
     return new Promise((resolve, reject) => {
       this.#wake = () => resolve(null)
-      this.#poll(encodeWatch(this.#prefix, this.#token), () => !this.#closed).then(resolve, reject)
+      this.#poll(encodeWatch(this.#prefix, token), () => !this.#closed, token === FROM_NOW).then(resolve, reject)
     })
   }
 }

@@ -3,6 +3,7 @@ import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from '../b
 import type { Clock } from '../base/clock.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
 import { isInUserCode } from '../execution/user-code.ts'
+import { WriteHolds } from '../execution/write-holds.ts'
 import {
   type Consistency,
   type GroupResponse,
@@ -68,6 +69,7 @@ export class CallQueue {
   readonly #options: CallQueueOptions
   /** Counts the replica's copies of the submitted calls. The waiting ones are the application's own memory. */
   readonly #account: Account
+  readonly #holds: WriteHolds
   #calls = 0
   #waiting: Call[] = []
   #stream: Stream | null = null
@@ -79,6 +81,12 @@ export class CallQueue {
   constructor(options: CallQueueOptions) {
     this.#options = options
     this.#account = options.replica.budget.open()
+    this.#holds = new WriteHolds(options.clock, options.requestTimeoutMs)
+  }
+
+  /** Makes later calls wait; see `HoldWrites`. */
+  hold(): () => boolean {
+    return this.#holds.add(this.#calls)
   }
 
   /** Resolves with the result of the only command of the group. Rejects with a `CommandError`. */
@@ -99,6 +107,7 @@ export class CallQueue {
     if (this.#burstMs >= BURST_MS || isInUserCode()) return this.#wait(call)
     const { clock, replica } = this.#options
     if (this.#account.bytes > SMALL_ACCOUNT_BYTES && replica.budget.isSpent) return this.#wait(call)
+    if (!this.#holds.admit(call.order)) return this.#wait(call)
     const startMs = clock.now()
     this.#send(call)
     const beforeMs = this.#burstMs

@@ -56,6 +56,11 @@ export class LocalCalls {
     return this.#queues[name]
   }
 
+  /** See `HoldWrites`. */
+  holdWrites(): () => boolean {
+    return this.#queue('writes').hold()
+  }
+
   /** See `Replica.propose`. */
   propose(command: Uint8Array, options: ProposeOptions, bound: Signals): Promise<Uint8Array> {
     return unlessInMachine(async () => {

@@ -6,7 +6,7 @@ import { encodeGroup } from '../execution/groups.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { isInUserCode } from '../execution/user-code.ts'
-import { Watch, type WatchOptions } from '../execution/watch.ts'
+import { Watch, type WatchOptions, type WatchPoll } from '../execution/watch.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { ChosenServer } from '../transport/server.ts'
 import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
@@ -274,10 +274,14 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   /**
    * Watches the keys with a prefix for changes. The state machine must report them (`StateMachine.watches`). The watch
    * waits while the replica is not ready, and ends when it is closed.
+   *
+   * It covers the later writes through this object, and all others after {@link Watch.ready}. Later writes wait for its
+   * start, for at most half of `requestTimeoutMs`. If one cannot wait longer, the watch begins with `compacted`.
    */
   watch(prefix: IfWatchable<Machine, string | Uint8Array>, options: WatchOptions = {}): Watch {
     const ask = askReplica(localEntry(this.#service, this.#options.requestCheck), this.#clock)
-    return new Watch(prefix, options, (group, isOpen) => ask(group, () => isOpen() && this.#closing === null))
+    const poll: WatchPoll = (group, isOpen) => ask(group, () => isOpen() && this.#closing === null)
+    return new Watch(prefix, options, poll, undefined, () => this[CALLS].holdWrites())
   }
 
   /**

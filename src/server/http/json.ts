@@ -135,7 +135,8 @@ export function jsonBytes(name: string, bytes: Uint8Array): Fields {
 }
 
 /** The JSON that `GET /watch` sends for a change. */
-export function changeJson({ type, expired, keyBytes, valueBytes }: Change): Fields {
+export function changeJson({ type, expired, keyBytes, keyType, valueBytes }: Change): Fields {
+  if (valueBytes === null) return { ...jsonBytes('put', keyBytes), type: keyType, omitted: true }
   if (type === 'put') return { ...jsonBytes('put', keyBytes), ...jsonBytes('value', valueBytes) }
   return type === 'delete' ? { ...jsonBytes('delete', keyBytes), ...(expired && { expired }) } : { [type]: true }
 }

@@ -337,10 +337,7 @@ const TAG = new RegExp(`^"([0-9a-f]{${2 * TAG_BYTES}})"$`)
 
 /** Throws `malformed` if a write has a query that is only valid for reads. */
 export function checkNoRead(query: string): void {
-  checkForWrite(consistencyOf(query))
-}
-
-function checkForWrite(consistency: Consistency): void {
+  const consistency = consistencyOf(query)
   if (consistency !== 'linearizable') throw malformed(`consistency=${consistency} is only valid for reads`)
 }
 
@@ -348,8 +345,8 @@ function checkForWrite(consistency: Consistency): void {
 export function ttlOf(query: string): number | undefined {
   if (query === '') return undefined
   const { ttl: seconds, consistency } = fieldsOf(query, ['ttl', 'consistency'])
-  checkForWrite(parseConsistency(consistency))
-  if (seconds === undefined) return undefined
+  if (seconds === undefined) return void checkNoRead(query)
+  if (consistency !== undefined) throw malformed('invalid query for PUT: ttl excludes consistency')
   const ms = SECONDS.test(seconds) ? Math.round(Number(seconds) * 1000) : 0
   if (ms >= 1) return ms
   throw malformed('invalid ttl: must be a number of seconds, at least 0.001')

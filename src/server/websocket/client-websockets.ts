@@ -15,8 +15,8 @@ import { CLIENT_VERSION, MAX_RESULTS_BYTES, NONCE_BYTES, OLDEST_CLIENT_VERSION }
 import { readToken, union } from '../../consensus/codec/token.ts'
 import { COMMAND_WORK } from '../../consensus/execution/batch-execution.ts'
 import { GROUP_COUNT_AT, MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
-import { ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
-import { isWatch } from '../../consensus/execution/watch.ts'
+import { onlyResult, ResultReader, ResultWriter, SMALL_RESULT_BYTES } from '../../consensus/execution/results.ts'
+import { emptyOmitted, isWatch } from '../../consensus/execution/watch.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import type { GroupResponse, Requests } from '../../consensus/node/base/requests.ts'
 import { type Account, type MemoryBudget, TLS_BYTES } from '../../consensus/node/flow/memory-budget.ts'
@@ -107,6 +107,8 @@ class ClientConnection {
   readonly nonce = randomBytes(NONCE_BYTES)
   socket: ClientSocket | null
   stage: 'challenged' | 'proving' | 'admitted' = 'challenged'
+  /** Whether the client's protocol version predates `ChangeType.omitted`. */
+  needsEmptyValues = false
   /** The client's identity, once it is admitted. */
   principal: Principal
   /** The SCRAM exchange with a client that has sent a username. */
@@ -359,6 +361,7 @@ export class ClientWebSockets {
         `unsupported client protocol version: must be at least ${OLDEST_CLIENT_VERSION}, got ${version}`,
       )
     }
+    connection.needsEmptyValues = version === 8
     if (user !== '') return this.#onUser(connection, hello)
     if (this.#accounts.isOpen) return this.#admit(connection, clusterId, this.#accounts.anonymous)
     connection.stage = 'proving'
@@ -453,7 +456,9 @@ export class ClientWebSockets {
     connection.inFlightBytes += cost
     connection.count()
     if (connection.socket === null) return
+    const isOldWatch = connection.needsEmptyValues && isWatch(group)
     const respond = (response: GroupResponse): void => {
+      if (isOldWatch && response.outcome === 'done') emptyOmitted(onlyResult(response.results))
       connection.inFlightBytes = less(connection.inFlightBytes, cost, 'bytes of requests')
       // The request itself would retain its whole frame, because its group is a view.
       this.#respond(connection, { id, consistency, min, tokens }, response)

@@ -52,6 +52,10 @@ export const MANY_ENTRIES = 1000
 /** What each tree of a large collection adds to the logical size: its objects, and the array of its first leaf. */
 const TREE_OVERHEAD = 512
 
+export function typeAt(value: Uint8Array, start: number): TypeName {
+  return TYPES[value[start] as number] as TypeName
+}
+
 export function isLarge(value: Uint8Array, start: number): boolean {
   return (value[start + 1] as number) >= IS_LARGE
 }

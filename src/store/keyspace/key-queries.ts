@@ -16,7 +16,7 @@ import {
   WITH_TYPES,
   WITH_VALUES,
 } from '../encoding/queries.ts'
-import { PAGED_STRING } from './collection-root.ts'
+import { PAGED_STRING, typeAt } from './collection-root.ts'
 import { KeyOrder } from './key-order.ts'
 import type { Keyspace } from './keyspace.ts'
 import { SWEEP_WORK } from './maintenance.ts'
@@ -95,13 +95,14 @@ export class KeyQueries implements Queries, Watchable {
     return this.#keyspace.keyspaceFor(bytes, start, end) !== this.#keyspace.keyspaceFor(prefix)
   }
 
-  /** A collection or a paged string has an empty value, as it has when it changes. */
+  /** The value of a collection or a paged string is omitted, as it is when it changes. */
   each(prefix: Uint8Array, after: Uint8Array, visit: (...entry: Parameters<EntryListener>) => boolean): boolean {
     const { records } = this.#keyspace.keyspaceFor(prefix)
     return this.#each(prefix, after, (record) => {
       const [bytes, keyEnd] = [records.bytes(record), records.valueStart(record)]
-      const end = records.isCollection(record) ? keyEnd : records.valueEnd(record)
-      return visit(bytes, records.keyStart(record), keyEnd, bytes, keyEnd, end)
+      const omitted = records.isCollection(record) ? typeAt(bytes, keyEnd) : undefined
+      const end = omitted === undefined ? records.valueEnd(record) : keyEnd
+      return visit(bytes, records.keyStart(record), keyEnd, bytes, keyEnd, end, omitted)
     })
   }
 

@@ -100,7 +100,9 @@ export class Host<Machine extends StateMachine> {
 function passingTime<Target extends object>(target: Target, time: DemandTime): Target {
   for (let from = Object.getPrototypeOf(target); from !== Object.prototype; from = Object.getPrototypeOf(from)) {
     for (const name of Reflect.ownKeys(from)) {
-      const method: unknown = Object.getOwnPropertyDescriptor(from, name)?.value
+      const { value: method, get } = Object.getOwnPropertyDescriptor(from, name) as PropertyDescriptor
+      // `Watch.ready` is the only promise that a getter returns.
+      if (name === 'ready' && get) Object.defineProperty(target, name, { get: () => time.during(get.call(target)) })
       if (typeof method !== 'function' || name === 'constructor' || Object.hasOwn(target, name)) continue
       const value = function (this: unknown, ...args: unknown[]) {
         const returned: unknown = method.apply(this, args)

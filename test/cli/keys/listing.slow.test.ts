@@ -93,6 +93,19 @@ test('keys prints all of them, over pages, or those with a prefix; control chara
   assert.is(head.stdout, 'many/0000\n0\n')
 })
 
+test('watch prints the type of a key whose value is omitted', async () => {
+  await store.hash('typed/a').set({ field: 'value' })
+  const text = new Cli(['watch', 'typed/', '--present'], { env: env() })
+  const json = new Cli(['watch', 'typed/', '--present', '--json'], { env: env() })
+  await Promise.all([text.says(/typed\/a.*\n/), json.says(/current/)])
+  await runOnKey(replicas.replica(0), 'setbit', 'typed/b', '50000', '1')
+  await store.put('typed/c', '')
+  await text.says(/typed\/c.*\n/)
+  await Promise.all([text.kill('SIGINT'), json.kill('SIGINT')])
+  assert.is(text.stdout, 'put\ttyped/a\t(hash)\nput\ttyped/b\t(string)\nput\ttyped/c\t\n')
+  assert.match(json.stdout, '{"put":"typed/a","type":"hash","omitted":true}\n')
+})
+
 test('watch prints what changes, also when its replica is gone, and ends with 0 by Ctrl-C', async () => {
   await store.put('seen/a', 'old')
   const text = new Cli(['watch', 'seen/', '--present'], { env: env() })

@@ -50,6 +50,28 @@ export const WATCHING: readonly Mutant[] = [
     detector,
   },
   {
+    name: 'a watch skips a change whose value was dropped',
+    patches: [
+      {
+        file: 'consensus/node/clients/watches/change-log.ts',
+        from: 'if (changes[at] === ChangeType.compacted) return false',
+        to: 'if (changes[at] === ChangeType.compacted) continue',
+      },
+    ],
+    detector: { by: 'test', file: 'simulator/watches.slow.test.ts' },
+  },
+  {
+    name: 'a write overtakes the start of a watch in silence',
+    patches: [
+      {
+        file: 'consensus/execution/write-holds.ts',
+        from: 'return false\n      this.#holds.delete(hold)\n',
+        to: 'return false\n',
+      },
+    ],
+    detector: { by: 'test', file: 'client/watch-start.slow.test.ts' },
+  },
+  {
     name: 'a starting replica keeps changes only once a client watches',
     patches: [{ file: 'consensus/node/member/member.ts', from: '    watches.starts()\n', to: '' }],
     detector: { by: 'test', file: 'client/watch.test.ts' },

@@ -311,7 +311,7 @@ test('any other query is 400, and so is a stale write', async () => {
     assert.is((await ask(url(), 'GET', `/kv/a?${query}`)).status, 400, query)
   }
   assert.is((await ask(url(), 'PUT', '/kv/a?consistency=stale', 'x')).status, 400)
-  assert.match((await ask(url(), 'PUT', '/kv/a?ttlMs=5', 'x')).text, 'invalid query for PUT: must be ttl=SECONDS')
+  assert.match((await ask(url(), 'PUT', '/kv/a?ttlMs=5', 'x')).text, 'where NAME is one of ttl')
   assert.is((await ask(url(), 'DELETE', '/kv/a?consistency=stale')).status, 400)
 })
 

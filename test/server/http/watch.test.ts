@@ -5,6 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ContentType } from '../../../src/server/http/exchange.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
+import { runOnKey } from '../../support/store/sample-collections.ts'
 import { HANG_MS, until } from '../../support/until.ts'
 import { ask, codeOf } from './ask.ts'
 import { replyOf } from './reply.ts'
@@ -113,6 +114,58 @@ test('the existing keys are sent first, if requested', async () => {
   const keys = ['a', 'b'].map((name) => ({ put: `present/${name}`, value: name }))
   assert.equal(events.seen.slice(-3), [...keys, { current: true }])
   events.close()
+})
+
+test('a token with ranges resumes a watch, however it is encoded', async () => {
+  const events = await Events.open(0, '?prefix=ranges')
+  events.close()
+  await ask(url(), 'PUT', '/kv/ranges', '1')
+  // A replica issues such ranges when it has executed instances out of order.
+  const token = events.lastId.replace('--', '-1:900+2,2:900+1-')
+  assert.match(token, '+')
+  for (const query of [
+    `${new URLSearchParams({ prefix: 'ranges', token })}`,
+    `prefix=ranges&token=${token}`,
+    `prefix=ranges&token=${encodeURIComponent(token).replaceAll('-', '%2d')}`,
+    `%70refix=%72anges&present=f%61lse&token=${token.replaceAll(':', '%3A')}`,
+  ]) {
+    const resumed = await Events.open(0, `?${query}`)
+    assert.equal(resumed.seen, [{ put: 'ranges', value: '1' }], query)
+    resumed.close()
+  }
+})
+
+test('the parameters of all other paths are decoded too, and only once', async () => {
+  const statusOf = async (method: string, path: string) => (await ask(url(), method, path)).status
+  assert.is(await statusOf('PUT', '/kv/%2541?%74tl=100%2E5'), 204)
+  for (const path of [
+    '/kv/%2541?consistency=%73tale',
+    '/keys?limit=%31&values=%74rue&consistency=%73tale&after64=%59Q',
+    '/browse/%2541?cursor=%30',
+    '/list/none?consistency=%73tale',
+    '/readyz?for=%77rites',
+  ])
+    assert.is(await statusOf('GET', path), 200, path)
+  assert.equal(JSON.parse((await ask(url(), 'GET', '/keys?prefix=%2541')).text).keys, [{ key: '%41' }])
+  for (const path of ['/keys?limit=%2531', '/keys?prefixx', '/watch?token=%', '/readyz?for=reads', '/livez?for=writes'])
+    assert.is(await statusOf('GET', path), 400, path)
+  assert.is(await statusOf('PUT', '/kv/a?ttl=1&consistency=stale'), 400)
+})
+
+test('an event without its value says so, and has the type of the key', async () => {
+  const events = await Events.open(0, '?prefix=types/')
+  await runOnKey(replicas.replica(0), 'setbit', 'types/a', '50000', '1')
+  await runOnKey(replicas.replica(0), 'hset', 'types/b', 'field', 'value')
+  await ask(url(), 'PUT', '/kv/types/c', '')
+  const expected = [
+    { put: 'types/a', type: 'string', omitted: true },
+    { put: 'types/b', type: 'hash', omitted: true },
+    { put: 'types/c', value: '' },
+  ]
+  await until(() => events.seen.length === 3, 'three changes')
+  const listed = await Events.open(0, '?prefix=types/&present=true')
+  for (const one of [events, listed]) one.close()
+  assert.equal([events.seen, listed.seen], [expected, [...expected, { current: true }]])
 })
 
 test('an invalid watch request gets an HTTP error', async () => {

@@ -13,7 +13,7 @@ export class SeenCounters {
   take({ type, keyBytes, valueBytes }: Pick<Change, 'type' | 'keyBytes' | 'valueBytes'>): void {
     if (type === 'compacted') this.compactions++
     if (type === 'compacted' || type === 'current') this.#isReading = type === 'compacted'
-    else this.#see(String(Buffer.from(keyBytes)), Number(Buffer.from(valueBytes)))
+    else this.#see(String(Buffer.from(keyBytes)), Number(Buffer.from(valueBytes as Uint8Array)))
   }
 
   /** Whether the client has seen the last change of each counter. */

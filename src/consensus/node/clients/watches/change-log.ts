@@ -4,7 +4,7 @@ import { Slab } from '../../../../core/base/slab.ts'
 import { ExecutedSet } from '../../../../core/protocol/executed.ts'
 import type { ExecutedView } from '../../../../core/protocol/handle.ts'
 import type { ChangeGap, Watchable } from '../../../execution/machine.ts'
-import { CHANGE_HEADER_BYTES, ChangeType, writeChangeHeader } from '../../../execution/watch.ts'
+import { CHANGE_HEADER_BYTES, ChangeType, changeEnd, writeChangeHeader } from '../../../execution/watch.ts'
 
 /** The memory overhead per instance, in addition to its changes. */
 const BLOCK_BYTES = 200
@@ -14,6 +14,9 @@ const BLOCK_BYTES = 200
  */
 const MAX_BLOCK_BYTES = 7 << 20
 
+/** Values up to this size are never dropped: that would free little space. */
+const SMALL_VALUE_BYTES = 64
+
 const NOTHING = new Uint8Array(0)
 const NO_GAPS: readonly ChangeGap[] = []
 
@@ -21,8 +24,10 @@ const NO_GAPS: readonly ChangeGap[] = []
 export interface Block {
   readonly row: number
   readonly slot: number
-  /** The changes, encoded as in a watch response (execution/watch.ts). */
+  /** The changes, encoded as in a watch response. A put whose value was dropped has the type `compacted`. */
   readonly changes: Uint8Array
+  /** The common prefix of the keys whose changes did not fit even without their values; null if there are none. */
+  readonly lost: Uint8Array | null
   readonly gaps: readonly ChangeGap[]
 }
 
@@ -55,7 +60,9 @@ export class ChangeLog {
   #open = new Uint8Array(1 << 12)
   #openBytes = 0
   #openGaps = NO_GAPS
-  #isLost = false
+  #openLost: Uint8Array | null = null
+  /** The larger values of that instance are dropped. */
+  #maxValueBytes = MAX_BLOCK_BYTES
 
   readonly #limitBytes: number
 
@@ -84,26 +91,21 @@ export class ChangeLog {
     return this.#blocks[position - this.first] as Block
   }
 
-  /** Records a change by the executing instance. A null value means that the key was removed. */
-  changed(
-    key: Uint8Array,
-    start: number,
-    end: number,
-    value: Uint8Array | null,
-    from: number,
-    to: number,
-    hasExpired: boolean,
-  ): void {
-    const size = CHANGE_HEADER_BYTES + end - start + to - from
-    if (this.#openBytes + size > MAX_BLOCK_BYTES) this.#compact(size)
-    if (this.#isLost) return
+  /** Records a change by the executing instance, of the key `key[start, end)` to the value `value[from, to)`. */
+  add(type: number, key: Uint8Array, start: number, end: number, value: Uint8Array, from: number, to: number): void {
+    const valueAt = CHANGE_HEADER_BYTES + end - start
+    let length = to - from > this.#maxValueBytes ? 0 : to - from
+    while (this.#openBytes + valueAt + length > MAX_BLOCK_BYTES) {
+      if (this.#maxValueBytes === SMALL_VALUE_BYTES) return this.#lose(key, start, end)
+      this.#dropLargeValues()
+      if (length > this.#maxValueBytes) length = 0
+    }
     const at = this.#openBytes
-    this.#reserve(at + size)
-    const type = value !== null ? ChangeType.put : hasExpired ? ChangeType.expired : ChangeType.delete
-    writeChangeHeader(this.#open, at, type, end - start, to - from)
+    this.#reserve(at + valueAt + length)
+    writeChangeHeader(this.#open, at, length < to - from ? ChangeType.compacted : type, end - start, length)
     copyBytes(key, start, end, this.#open, at + CHANGE_HEADER_BYTES)
-    if (value !== null) copyBytes(value, from, to, this.#open, at + CHANGE_HEADER_BYTES + end - start)
-    this.#openBytes = at + size
+    copyBytes(value, from, from + length, this.#open, at + valueAt)
+    this.#openBytes = at + valueAt + length
   }
 
   /** Records that the executing instance has changed keys without reporting them. */
@@ -113,21 +115,22 @@ export class ChangeLog {
 
   /** Whether the executing instance may have changed a key with the prefix. */
   isChanging(prefix: Uint8Array): boolean {
-    for (let at = 0; at < this.#openBytes; at = endOf(this.#open, at))
+    for (let at = 0; at < this.#openBytes; at = changeEnd(this.#open, at))
       if (hasPrefix(this.#open, at, prefix)) return true
-    return this.#isLost || this.#openGaps.length > 0
+    return this.#openLost !== null || this.#openGaps.length > 0
   }
 
-  /** Closes the block of an executed instance. Returns false if it had too many changes: the log then has a gap. */
-  executed(row: number, slot: number): boolean {
+  /** Closes the block of an executed instance. */
+  executed(row: number, slot: number): void {
     const changes = this.#openBytes === 0 ? NOTHING : this.#slab.copy(this.#open.subarray(0, this.#openBytes))
     this.#openBytes = 0
-    this.#blocks.push({ row, slot, changes, gaps: this.#openGaps })
+    this.#blocks.push({ row, slot, changes, lost: this.#openLost, gaps: this.#openGaps })
+    this.#openLost = null
+    this.#maxValueBytes = MAX_BLOCK_BYTES
     this.#openGaps = NO_GAPS
     this.end++
     this.#bytes += BLOCK_BYTES + changes.length
     if (this.#bytes > this.#limitBytes) this.#evict()
-    return !this.#isLost
   }
 
   /** Evicts many blocks at once, because shifting the remaining ones is slow. */
@@ -151,40 +154,28 @@ export class ChangeLog {
     this.#open = larger
   }
 
-  /**
-   * Keeps only the last change of each key: repeated appends to a large value would otherwise take unbounded memory.
-   */
-  #compact(size: number): void {
-    const last = new Map<string, Uint8Array>()
-    for (const { key, change } of changesIn(this.#open.subarray(0, this.#openBytes))) {
-      const name = latin1(key)
-      last.delete(name)
-      last.set(name, change.slice())
+  /** Halves the limit on the values of the executing instance. So an instance causes at most 17 of these passes. */
+  #dropLargeValues(): void {
+    this.#maxValueBytes = Math.max(this.#maxValueBytes >>> 1, SMALL_VALUE_BYTES)
+    const open = this.#open
+    let kept = 0
+    for (let at = 0, next = 0; at < this.#openBytes; at = next) {
+      next = changeEnd(open, at)
+      if (readU32(open, at + 5) > this.#maxValueBytes)
+        writeChangeHeader(open, at, ChangeType.compacted, readU32(open, at + 1), 0)
+      const end = changeEnd(open, at)
+      if (kept < at) open.copyWithin(kept, at, end)
+      kept += end - at
     }
-    this.#openBytes = 0
-    for (const change of last.values()) {
-      this.#open.set(change, this.#openBytes)
-      this.#openBytes += change.length
-    }
-    // Require half of the space to be free, so that the compaction is not repeated for each following change.
-    if (this.#openBytes + size <= MAX_BLOCK_BYTES / 2) return
-    this.#isLost = true
-    this.#openBytes = 0
+    this.#openBytes = kept
   }
-}
 
-/** Yields views of the changes of a block, each with its key. */
-function* changesIn(block: Uint8Array): Iterable<{ readonly key: Uint8Array; readonly change: Uint8Array }> {
-  for (let at = 0; at < block.length; at = endOf(block, at)) {
-    const keyStart = at + CHANGE_HEADER_BYTES
-    const keyEnd = keyStart + readU32(block, at + 1)
-    yield { key: block.subarray(keyStart, keyEnd), change: block.subarray(at, endOf(block, at)) }
+  #lose(key: Uint8Array, start: number, end: number): void {
+    const lost = this.#openLost ?? Uint8Array.from(key.subarray(start, end))
+    let length = 0
+    while (length < lost.length && start + length < end && lost[length] === key[start + length]) length++
+    this.#openLost = length < lost.length ? lost.slice(0, length) : lost
   }
-}
-
-/** Returns the end of the change that starts at `at`. */
-function endOf(block: Uint8Array, at: number): number {
-  return at + CHANGE_HEADER_BYTES + readU32(block, at + 1) + readU32(block, at + 5)
 }
 
 /** Whether the key of the change that starts at `at` has the prefix. */
@@ -193,16 +184,23 @@ function hasPrefix(block: Uint8Array, at: number, prefix: Uint8Array): boolean {
   return equalBytes(block, start, start + Math.min(readU32(block, at + 1), prefix.length), prefix, 0, prefix.length)
 }
 
-/** Copies the changes of a block whose keys have the prefix, except those that the state machine hides. */
+/**
+ * Copies the changes of a block whose keys have the prefix, except those that the state machine hides. Returns false if
+ * one of them may be missing, or lacks its value.
+ */
 export function copyChanges(
-  block: Uint8Array,
+  { changes, lost }: Block,
   prefix: Uint8Array,
   out: ChunkWriter,
   keys: Pick<Watchable, 'hides'>,
-): void {
-  for (let at = 0; at < block.length; at = endOf(block, at)) {
-    if (!hasPrefix(block, at, prefix)) continue
+): boolean {
+  if (lost?.every((byte, i) => i >= prefix.length || byte === prefix[i])) return false
+  for (let at = 0; at < changes.length; at = changeEnd(changes, at)) {
+    if (!hasPrefix(changes, at, prefix)) continue
     const keyStart = at + CHANGE_HEADER_BYTES
-    if (!keys.hides(prefix, block, keyStart, keyStart + readU32(block, at + 1))) out.bytes(block, at, endOf(block, at))
+    if (keys.hides(prefix, changes, keyStart, keyStart + readU32(changes, at + 1))) continue
+    if (changes[at] === ChangeType.compacted) return false
+    out.bytes(changes, at, changeEnd(changes, at))
   }
+  return true
 }

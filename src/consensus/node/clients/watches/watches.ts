@@ -9,7 +9,7 @@ import type { Executor } from '../../../execution/executor.ts'
 import type { ChangeGap, ChangeListener, Watchable } from '../../../execution/machine.ts'
 import { ResultWriter, Status } from '../../../execution/results.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
-import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT } from '../../../execution/watch.ts'
+import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT, putType } from '../../../execution/watch.ts'
 import type { GroupResponse, Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Room } from '../../flow/memory-budget.ts'
@@ -207,10 +207,8 @@ export class Watches implements TurnPart {
       if (this.#isWanted) this.keep(0)
       return
     }
-    const isWhole = this.#log.executed(row, slot)
+    this.#log.executed(row, slot)
     if (this.#keys.changed !== this.#listener) this.restart()
-    // The requests that are still asleep match none of the lost changes, so they continue in the new log.
-    else if (!isWhole) this.#begin()
   }
 
   /** Called when the state was replaced, or changes are missing: all watchers receive all keys. */
@@ -312,11 +310,13 @@ export class Watches implements TurnPart {
     return waiting
   }
 
-  readonly #onChange: ChangeListener = (bytes, start, end, value, from = 0, to = value?.length ?? 0, hasExpired) => {
-    this.#others?.(bytes, start, end, value, from, to, hasExpired)
+  readonly #onChange: ChangeListener = (bytes, start, end, value, from = 0, valueEnd, hasExpired, omitted) => {
+    const to = valueEnd ?? value?.length ?? 0
+    this.#others?.(bytes, start, end, value, from, to, hasExpired, omitted)
     // A report from plain JavaScript may be incomplete. Watchers then get the current keys, instead of a wrong change.
     if (isRange(bytes, start, end) && (value === null || isRange(value, from, to))) {
-      this.#log?.changed(bytes, start, end, value, from, to, hasExpired === true)
+      if (value !== null) this.#log?.add(putType(omitted), bytes, start, end, value, from, to)
+      else this.#log?.add(hasExpired ? ChangeType.expired : ChangeType.delete, bytes, start, end, NOTHING, 0, 0)
       if (this.#waiting.size > this.#awake.size) this.#asleep.match(bytes, start, end, this.#wake)
     } else this.#keys.changed = this.#others
   }
@@ -433,7 +433,8 @@ export class Watches implements TurnPart {
     const read: SlotRange[] = []
     let { position } = cursor
     for (; position < end && left > 0 && this.#out.length < RESPONSE_BYTES; position++) {
-      const { row, slot, changes, gaps } = log.at(position)
+      const block = log.at(position)
+      const { row, slot, changes, gaps } = block
       left -= BLOCK_WORK + changes.length
       // The client has seen this instance on another replica.
       if (has(seen, row, slot)) continue
@@ -443,7 +444,7 @@ export class Watches implements TurnPart {
         this.#writeChange(ChangeType.compacted, gap.name, NOTHING)
       }
       read.push({ row, first: slot, count: 1 })
-      copyChanges(changes, prefix, this.#out, this.#keys)
+      if (!copyChanges(block, prefix, this.#out, this.#keys)) return this.#allKeys(cursor, log)
     }
     if (position === next?.start)
       return this.#readOn(request, { ...cursor, position, span: next, seen: next.evicted.runs }, log, left)
@@ -467,9 +468,9 @@ export class Watches implements TurnPart {
       return cursor
     }
     let last = cursor.after as Uint8Array
-    const isEnd = this.#keys.each(prefix, last, (bytes, start, end, value, valueStart, valueEnd) => {
+    const isEnd = this.#keys.each(prefix, last, (bytes, start, end, value, valueStart, valueEnd, omitted) => {
       last = Uint8Array.from(bytes.subarray(start, end))
-      this.#writeChange(ChangeType.put, last, value.subarray(valueStart, valueEnd))
+      this.#writeChange(putType(omitted), last, value.subarray(valueStart, valueEnd))
       return this.#out.length < RESPONSE_BYTES
     })
     if (!isEnd) return { ...cursor, after: last }

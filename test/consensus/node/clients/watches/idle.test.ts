@@ -17,7 +17,7 @@ const test = suite('idle watches')
 
 const MIB = 'x'.repeat(1 << 20)
 
-/** The watches of a replica with a change log of 1 MiB, on a clock that only the test advances. */
+/** The watches of a replica with a change log of 1 MiB by default, on a clock that only the test advances. */
 class Peer {
   readonly executed = new ExecutedSet(1)
   readonly watches: Watches
@@ -26,7 +26,7 @@ class Peer {
   readonly #store = new KeyValueMachine()
   #nowMs = 0
 
-  constructor(firstName = 0) {
+  constructor(firstName = 0, logBytes = 1 << 20) {
     let name = firstName
     const now = () => {
       this.clockReads++
@@ -43,7 +43,7 @@ class Peer {
       clusterId: () => 'ab'.repeat(16),
       arm: () => {},
       broadcast: () => {},
-      logBytes: 1 << 20,
+      logBytes,
     })
     this.watches.keep()
   }
@@ -59,6 +59,11 @@ class Peer {
     const result = new ResultBuffer()
     result.begin()
     this.#store.apply(command, 0, command.length, result)
+  }
+
+  /** Reports a change as a custom state machine would, without storing it. */
+  report(key: Uint8Array, value: Uint8Array): void {
+    this.#store.watches.changed?.(key, 0, key.length, value)
   }
 
   /** Applies a put that ends an instance. */
@@ -134,17 +139,47 @@ test('an idle watch is not compacted when the log overflows, and its next token 
   assert.equal([there.poll('a', woken.token).responses, there.poll('b', idle.token).responses], [['a2'], ['b']])
 })
 
-test('an instance that is too large for the log compacts the watches that it matches, but no idle one', () => {
-  const peer = new Peer()
+test('an instance that is too large for the log compacts only the watches that need a dropped value', () => {
+  const peer = new Peer(0, 32 << 20)
+  const { token } = peer.poll('', '')
   const [early, idle] = [peer.poll('a'), peer.poll('b')]
   peer.put('a')
-  for (let i = 0; i < 8; i++) peer.put(`other${i}`, MIB)
+  peer.put('medium', MIB.slice(0, 100_000))
+  for (let i = 0; i < 100; i++) peer.put(`large${i % 2}`, MIB)
   const late = peer.poll('a')
-  peer.write('other')
-  peer.write('b')
+  peer.put('large2', 'small')
+  peer.write('a')
+  // The next instance has the whole limit again.
+  peer.write('b', MIB)
   peer.turn()
-  for (const { responses } of [early, late]) assert.equal(responses, ['compacted a current'])
+  for (const { responses } of [early, late]) assert.equal(responses, ['a a'])
   assert.equal(idle.responses, ['b'])
+  const resumed = ['medium', 'large2', 'large1', ''].map((prefix) => peer.poll(prefix, token).responses[0])
+  assert.equal(resumed, ['medium', 'large2', 'compacted large1', 'a medium compacted a b'])
+})
+
+test('changes that are too many even without values compact only the watches of their common prefix', () => {
+  const peer = new Peer(0, 32 << 20)
+  const { token } = peer.poll('', '')
+  peer.put('first')
+  const key = utf8('many/0')
+  for (let i = 0; i < 1_000_000; i++) peer.report(key.fill(0x30 + (i % 2), 5), key)
+  peer.write('many/2')
+  peer.write('next')
+  const polls = ['first', 'next', 'mb', 'many/2', 'm'].map((prefix) => peer.poll(prefix, token))
+  peer.turn()
+  const resumed = polls.map(({ responses }) => responses[0])
+  assert.equal(resumed, ['first', 'next', undefined, 'compacted many/2 current', 'compacted many/2 current'])
+})
+
+test('a single value above the limit of an instance is dropped alone', () => {
+  const peer = new Peer(0, 32 << 20)
+  const { token } = peer.poll('', '')
+  peer.put('a', MIB)
+  peer.report(utf8('huge'), new Uint8Array(20 << 20))
+  peer.write('b')
+  const resumed = ['a', 'b', 'huge'].map((prefix) => peer.poll(prefix, token).responses[0])
+  assert.equal(resumed, ['a', 'b', 'compacted current'])
 })
 
 test('a watch that is ahead of the replica does not get again what it has seen', () => {
