@@ -8,6 +8,7 @@ import { KeyValueStore, type Replica } from '../../src/index.ts'
 import { type TestCluster, testCluster } from '../../src/testing/index.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { rejects } from '../support/throws.ts'
+import { until } from '../support/until.ts'
 
 const test = suite('the start of a watch')
 
@@ -61,7 +62,7 @@ test('a watch covers the writes that its client makes before the iteration, over
       const watch = source.watch(`k${i}`)
       for (const value of ['1', '2']) await source.put(`k${i}`, value)
       const events = eventsOf(watch)
-      await source.get('k')
+      await until(() => watch.token !== '', 'the start')
       await source.put(`k${i}`, 'end')
       assert.equal(await events, ['1', '2', 'end'])
     }

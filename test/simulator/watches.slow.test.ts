@@ -28,7 +28,7 @@ const BURST = 40
 
 const numberOf = (key: string, value: string) => (key === DOCUMENT ? value.length - DOCUMENT_BYTES : Number(value))
 
-/** A client that polls any replica, gives up on requests as after a reset, and fails the world if it misses a change. */
+/** Polls any replica, gives up on requests as after a reset, and fails the world if it misses a change. */
 class Watcher {
   readonly numbers = new Map<string, number>()
   compactions = 0

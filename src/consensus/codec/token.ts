@@ -2,6 +2,7 @@ import { fromLatin1, hexOf, latin1 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Vector } from '../../core/engine/engine.ts'
 import type { Executed, SlotRange } from '../../core/protocol/executed.ts'
+import { LISTING_MARK } from '../execution/watch.ts'
 
 /**
  * A read token identifies what a replica had executed: every write that it had acknowledged or that its
@@ -87,7 +88,7 @@ const SLOT = '\\d{1,15}'
 const RUN = `\\d{1,2}:${SLOT}\\+${SLOT}`
 export const LONG_KEY_MARK = 'K'
 const MAX_HEX_KEY_BYTES = 1024
-const KEY = `k(?:[0-9a-f]{2}){0,${MAX_HEX_KEY_BYTES}}|${LONG_KEY_MARK}(?:[\\w-]{4}){0,2730}[\\w-]{2,4}`
+const KEY = `${LISTING_MARK}(?:[0-9a-f]{2}){0,${MAX_HEX_KEY_BYTES}}|${LONG_KEY_MARK}(?:[\\w-]{4}){0,2730}[\\w-]{2,4}`
 const CHANGES = new RegExp(
   `^([0-9a-f]{8})-(\\d{1,10})-(${SLOT}(?:\\.${SLOT}){0,15})-((?:${RUN}(?:,${RUN})*)?)-` +
     `([0-9a-f]{8})-(${SLOT})-(${KEY})?$`,
@@ -128,18 +129,13 @@ export function decodeWatchToken(
   return { seen, log, position: Number(position), after: key === undefined ? null : decodeKey(key) }
 }
 
-/** Turns the token of a watch that is not listing keys into one that lists them all, and misses no change either. */
-export function withListing(token: string): string {
-  return token + encodeKey(new Uint8Array(0))
-}
-
 function runOf(text: string): SlotRange {
   const [row, first, count] = text.split(/[:+]/).map(Number) as [number, number, number]
   return { row, first, count }
 }
 
 function encodeKey(key: Uint8Array): string {
-  if (key.length <= MAX_HEX_KEY_BYTES) return `k${hexOf(key)}`
+  if (key.length <= MAX_HEX_KEY_BYTES) return LISTING_MARK + hexOf(key)
   return LONG_KEY_MARK + btoa(latin1(key)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
 }
 

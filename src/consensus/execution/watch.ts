@@ -1,6 +1,5 @@
 import { isBytes, latin1, readU32, writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import { withListing } from '../codec/token.ts'
 import { assertNames } from './arguments.ts'
 import { GroupReader } from './group-reader.ts'
 import { encodeGroup, GROUP_KIND_AT, GroupKind } from './groups.ts'
@@ -41,6 +40,8 @@ export const CHANGE_HEADER_BYTES = 9
 export const FROM_NOW = ''
 /** The special token that starts a watch with all existing keys, followed by their changes. */
 export const FROM_PRESENT = 'present'
+/** Appended to the token of a position (codec/token.ts), it makes the watch list all keys too. */
+export const LISTING_MARK = 'k'
 
 /**
  * @param skipsGaps adds a third command. The watch then continues after a `ChangeGap`, which it gets as a change
@@ -268,7 +269,7 @@ export class Watch implements AsyncIterable<Change> {
     return this.#ready
   }
 
-  /** Gets the position from which the watch reads. Writes wait for it, so the slow listing of keys is left for later. */
+  /** Gets the position to read from. Writes wait for that, so the slow listing of keys is left for later. */
   async #start(release: () => boolean): Promise<void> {
     try {
       const result = this.#closed ? null : await this.#next(FROM_NOW)
@@ -277,7 +278,7 @@ export class Watch implements AsyncIterable<Change> {
       const isPresent = this.#token === FROM_PRESENT
       // A write that has stopped waiting may precede the position.
       const changes = release() ? [] : [new Change({ type: ChangeType.compacted, key: NOTHING, value: NOTHING })]
-      this.#token = isPresent || changes.length > 0 ? withListing(token) : token
+      this.#token = isPresent || changes.length > 0 ? token + LISTING_MARK : token
       if (!isPresent || changes.length > 0) this.#first.push({ changes, token: this.#token })
     } catch (error) {
       this.close()
