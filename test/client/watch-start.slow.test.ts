@@ -16,12 +16,16 @@ const TIMEOUT_MS = 4000
 
 type Source = Pick<Client, 'watch' | 'put' | 'get'>
 
-/** Returns the events up to the put of the value `end`, or the end of a listing that has it. */
+/** An idle watch gets an empty batch every 5 s, so this many end the wait for a change that was missed. */
+const MAX_BATCHES = 25
+
+/** Returns the events up to the batch that has the value `end`. */
 async function eventsOf(watch: Watch): Promise<string[]> {
   const events: string[] = []
+  let batches = 0
   for await (const { changes } of watch.batches()) {
     events.push(...changes.map(({ type, value }) => (type === 'put' ? String(value) : type)))
-    if (events.includes('end')) break
+    if (events.includes('end') || ++batches === MAX_BATCHES) break
   }
   return events
 }
