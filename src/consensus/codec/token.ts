@@ -2,6 +2,7 @@ import { fromLatin1, hexOf, latin1 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Vector } from '../../core/engine/engine.ts'
 import type { Executed, SlotRange } from '../../core/protocol/executed.ts'
+import { LISTING_MARK } from '../execution/watch.ts'
 
 /**
  * A read token identifies what a replica had executed: every write that it had acknowledged or that its
@@ -87,7 +88,7 @@ const SLOT = '\\d{1,15}'
 const RUN = `\\d{1,2}:${SLOT}\\+${SLOT}`
 export const LONG_KEY_MARK = 'K'
 const MAX_HEX_KEY_BYTES = 1024
-const KEY = `k(?:[0-9a-f]{2}){0,${MAX_HEX_KEY_BYTES}}|${LONG_KEY_MARK}(?:[\\w-]{4}){0,2730}[\\w-]{2,4}`
+const KEY = `${LISTING_MARK}(?:[0-9a-f]{2}){0,${MAX_HEX_KEY_BYTES}}|${LONG_KEY_MARK}(?:[\\w-]{4}){0,2730}[\\w-]{2,4}`
 const CHANGES = new RegExp(
   `^([0-9a-f]{8})-(\\d{1,10})-(${SLOT}(?:\\.${SLOT}){0,15})-((?:${RUN}(?:,${RUN})*)?)-` +
     `([0-9a-f]{8})-(${SLOT})-(${KEY})?$`,
@@ -134,7 +135,7 @@ function runOf(text: string): SlotRange {
 }
 
 function encodeKey(key: Uint8Array): string {
-  if (key.length <= MAX_HEX_KEY_BYTES) return `k${hexOf(key)}`
+  if (key.length <= MAX_HEX_KEY_BYTES) return LISTING_MARK + hexOf(key)
   return LONG_KEY_MARK + btoa(latin1(key)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
 }
 
