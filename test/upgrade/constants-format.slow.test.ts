@@ -20,6 +20,8 @@ const EXEMPT = new RegExp(
     ' (POOL_BYTES|MIN_PINNED_BYTES|LAGGING_SNAPSHOT_BYTES|SMALL_CHUNK_BYTES|SPARE_SLOTS|FIRST_CAPACITY)$',
     // One replica uses these for its own clients. If they affect a write, the write carries the outcome.
     '^(script-scopes|listeners|unique-times).ts ',
+    '^(channels|cluster-counts|deliveries).ts ',
+    '^script-receivers.ts (SEARCHED|MAX_TEMPLATES|MAX_EAGER_BYTES)',
     '^key-queries.ts (PAGE_BYTES|MAX_SKIPPED)',
     '^(bookkeeping|recent-writes).ts ',
     '^notices.ts (?!MAX_NOTICE_PAYLOAD_BYTES)',
@@ -39,6 +41,7 @@ const RENAMED: Readonly<Record<string, string>> = {
   'commands.ts MAX_STRING_BYTES': 'Format.maxStringBytes',
   'bit-fields.ts MAX_BYTES': 'Format.maxStringBytes',
   'field-ttls.ts MAX_REMOVED': 'field-times.ts MAX_REMOVED',
+  'script-runner.ts MESSAGE_BYTES': 'messages.ts MESSAGE_BYTES',
   'introspection.ts FEW.hash': 'members.ts MAX_COMPACT_ENTRIES.hash',
   'introspection.ts FEW.set': 'members.ts MAX_COMPACT_ENTRIES.set',
   'introspection.ts FEW.zset': 'members.ts MAX_COMPACT_ENTRIES.zset',

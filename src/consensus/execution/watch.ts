@@ -43,12 +43,8 @@ export const FROM_PRESENT = 'present'
 /** Appended to the token of a position (codec/token.ts), it makes the watch list all keys too. */
 export const LISTING_MARK = 'k'
 
-/**
- * @param skipsGaps adds a third command. The watch then continues after a `ChangeGap`, which it gets as a change
- *   `compacted` with the name of the gap as its key, and without a listing.
- */
-export function encodeWatch(prefix: Uint8Array, token: string, skipsGaps = false): Uint8Array {
-  const group = encodeGroup([prefix, new TextEncoder().encode(token), ...(skipsGaps ? [Uint8Array.of(1)] : [])])
+export function encodeWatch(prefix: Uint8Array, token: string): Uint8Array {
+  const group = encodeGroup([prefix, new TextEncoder().encode(token)])
   group[GROUP_KIND_AT] = WATCH_KIND
   return group
 }
@@ -58,20 +54,16 @@ export function isWatch(group: Uint8Array): boolean {
 }
 
 /** Throws an `EpaxosError` with code `malformed`. */
-export function decodeWatch(group: Uint8Array): {
-  readonly prefix: Uint8Array
-  readonly token: string
-  readonly skipsGaps: boolean
-} {
+export function decodeWatch(group: Uint8Array): { readonly prefix: Uint8Array; readonly token: string } {
   const bytes = group.slice()
   bytes[GROUP_KIND_AT] = GroupKind.commands
   const reader = new GroupReader()
   reader.open(bytes, 0)
-  if (reader.end !== bytes.length || reader.count < 2 || reader.count > 3) throw malformed()
+  if (reader.end !== bytes.length || reader.count !== 2) throw malformed()
   reader.next()
   const prefix = bytes.subarray(reader.commandStart, reader.commandEnd)
   reader.next()
-  return { prefix, token: latin1(bytes, reader.commandStart, reader.commandEnd), skipsGaps: reader.count === 3 }
+  return { prefix, token: latin1(bytes, reader.commandStart, reader.commandEnd) }
 }
 
 /** An event of a watch, as it is encoded. */

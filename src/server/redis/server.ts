@@ -208,7 +208,7 @@ export class RedisPort implements Port, RedisServer {
     this.accounts = new Accounts(replica, secret, { ...SILENT, error: (...line) => logger.error(...line) })
     this.maxConnections = maxConnections ?? Number.POSITIVE_INFINITY
     this.#logger = logger
-    this.#keyspace = new KeyspaceEvents(replica, this.channels, this.deliveries)
+    this.#keyspace = new KeyspaceEvents(replica, runtime, this.channels, this.deliveries, () => this.#flush())
     this.#unauthenticated = new UnauthenticatedConnections({
       limit: MAX_UNAUTHENTICATED,
       graceMs: EVICTION_GRACE_MS,
@@ -440,8 +440,8 @@ export class RedisPort implements Port, RedisServer {
   #flush(): void {
     this.accounts.refresh()
     this.#switches.refresh()
-    this.#keyspace.refresh()
     this.deliveries.deliver()
+    this.#keyspace.refresh()
     this.#announceCounts()
     const written = this.#written
     this.#written = []

@@ -12,8 +12,14 @@ import { prepareGroup } from '../../../src/consensus/execution/prepare-group.ts'
 import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import type { ClusterVersion } from '../../../src/core/protocol/cluster-version.ts'
 import { KeyValueStore } from '../../../src/embedded/key-value-store.ts'
+import { encodeSubscription } from '../../../src/server/redis/pubsub/audience.ts'
+import { KINDS } from '../../../src/server/redis/pubsub/channels.ts'
+import { prepareLua } from '../../../src/server/redis/scripting/lua.ts'
 import { meter } from '../../../src/store/base/meter.ts'
-import { Code } from '../../../src/store/encoding/commands.ts'
+import { Code, sequenceCommand } from '../../../src/store/encoding/commands.ts'
+import { type LoggedMessage, NOTICE_ID_BYTES, publishCommand } from '../../../src/store/encoding/message-command.ts'
+import { NO_ROLES, parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
+import { orderOf, scriptCommand } from '../../../src/store/encoding/script-command.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { assertSameInFormat, type Entry, type Samples } from '../../support/formats/format-digest.ts'
 import { applyMetered } from '../../support/machines/metered.ts'
@@ -27,6 +33,8 @@ const test = suite('the effect of commands')
 /** So small that sweeps have something to do. */
 const LIMITS = { bytes: 4000, numbers: 60, sessions: 12, tombstones: 40 }
 
+test.before(prepareLua)
+
 test('is the same in all binaries with this format version', () =>
   assertSameInFormat('execution', (version) => [
     ...numbersOf('opcode', Code),
@@ -35,6 +43,7 @@ test('is the same in all binaries with this format version', () =>
     ['charges', () => chargesAt(version)],
     ['allowances', () => allowancesAt(version)],
     ['expiry checks', () => checksAt(version)],
+    ['messages', () => messagesAt(version)],
   ]))
 
 function numbersOf(what: string, numbers: Readonly<Record<string, number>>): Entry[] {
@@ -84,6 +93,33 @@ function* checksAt(version: ClusterVersion): Samples {
   for (const batch of checkedBatches(new Random(1), machine, 2000))
     yield* [batch.commands, batch.footprint, JSON.stringify(replica.execute(batch))]
   yield* machine.bookkeeping.capture()
+}
+
+function* messagesAt(version: ClusterVersion): Samples {
+  const machine = new KeyValueStore({}, () => 0.5)
+  machine.versioning.useVersion(version)
+  const published: string[] = []
+  const heard = ({ channel, payload, ...rest }: LoggedMessage) =>
+    published.push(JSON.stringify([[...channel], [...payload], rest]))
+  machine.messages.listeners.add({ published: heard, skipped: () => {} })
+  const [channel, after] = [Buffer.from('news'), { origin: 1, start: 2, number: 3 }]
+  const publish = publishCommand({ kind: 'shardChannels', channel, payload: channel, lane: 7, after })
+  const text = Buffer.from("redis.call('publish', 'unused', '') return redis.call('publish', 'news', 'm')")
+  const script = { text, keys: [], args: [], namespaces: [orderOf(7)], database: 0, seed: 0, version: 2 } as const
+  const listeners = [null, new Roles([parseGrant('read:n')]), NO_ROLES].map((roles) => ({ count: 2, roles }))
+  const tables = [0, 1].flatMap((isComplete) =>
+    KINDS.map((kind) => {
+      const subscription = encodeSubscription({ kind, name: kind === 'patterns' ? 'n*' : 'news', listeners })
+      return Buffer.concat([Buffer.alloc(NOTICE_ID_BYTES, 1), Buffer.of(isComplete), subscription])
+    }),
+  )
+  const scripts = tables.map((receivers) => scriptCommand({ ...script, isReadOnly: false, delivers: true, receivers }))
+  const keys = new FootprintBuilder()
+  for (const command of [publish, ...scripts, ...scripts.map((one) => sequenceCommand([publish, one]))]) {
+    machine.footprint(command, 0, command.length, keys)
+    const { work, result } = applyMetered(machine, command)
+    yield* [command, keys.take(), result, `${work} ${meter.peakMemory} ${published.splice(0)}`]
+  }
 }
 
 function* effectsAt(version: ClusterVersion): Samples {

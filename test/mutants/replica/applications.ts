@@ -106,7 +106,7 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a published message stays at its replica', 'queues', {
     file: 'server/redis/server.ts',
-    from: '    if (!this.#notices.publish(kind, channel, message)) return null\n',
+    from: '    if (!this.#notices.publish(message, session.lastInstance)) return null\n',
     to: '',
   }),
   mutant('application: a notice is sent before the bootstrap is complete', 'writes', {

@@ -47,7 +47,7 @@ export const PUBSUB: readonly Mutant[] = [
     'if (false) for',
     ORDER,
   ),
-  mutant('a replay delivers again', DELIVERIES, 'if (this.#isLive && instance', 'if (instance', SIMULATOR),
+  mutant('a replay delivers again', DELIVERIES, 'if (this.isLive && instance', 'if (instance', SIMULATOR),
   mutant(
     'a checkpoint skips messages in silence',
     'store/keyspace/keyspace.ts',

@@ -131,6 +131,14 @@ export const APPLICATIONS: readonly Scenario[] = [
     reaches: ['jobs delivered', 'jobs put back', 'blocked clients woken', ...sent('notice', 'noticeStatus')],
   },
   {
+    name: 'clients publish in all ways while their connections break',
+    options: running(
+      { scenarios: ['messages'], redis: 4, library: 0, breakMs: 1000 },
+      { durationMs: 2000, network: { jitterMs: 20 } },
+    ),
+    reaches: ['messages delivered in order'],
+  },
+  {
     name: 'the holders of a lock are paused',
     options: running({ scenarios: ['leases'], redis: 0, library: 2 }, { durationMs: 15_000 }),
     reaches: ['library locks taken', 'library locks lost'],

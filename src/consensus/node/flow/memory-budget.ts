@@ -127,6 +127,12 @@ export class Account {
     if (!this.isClosed) this.#budget.release(this, this.bytes - less(this.bytes, bytes, 'bytes of an account'))
   }
 
+  /** Takes or releases as much as it needs to hold this many bytes. */
+  hold(bytes: number): void {
+    if (bytes > this.bytes) this.take(bytes - this.bytes)
+    else this.release(this.bytes - bytes)
+  }
+
   /** Notes that the client has ended its input or is gone, this many ms after its last input was read. Idempotent. */
   end(idleMs: number): void {
     if (this.hasEnded) return

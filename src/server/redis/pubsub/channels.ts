@@ -293,9 +293,14 @@ export class Channels {
     return this.count(kind, channel.toString('latin1'))
   }
 
+  /** Whether some of the time for deliveries of this turn is left. */
+  get hasTime(): boolean {
+    return (this.#spentMs ?? 0) < TURN_MS
+  }
+
   /** Runs work in the time for deliveries of this turn, and returns its result; null if that time is used up. */
   inTime<T>(work: (startMs: number) => T): T | null {
-    if ((this.#spentMs ?? 0) >= TURN_MS) return null
+    if (!this.hasTime) return null
     if (this.#spentMs === null) this.#runtime.soon(() => this.#nextTurn())
     const startMs = this.#runtime.now()
     const result = work(startMs)

@@ -163,8 +163,7 @@ export class ClusterCounts {
     member.bytes += growth
     if (member.bytes > 0 || member.isPartial) this.#members.set(from, member)
     else this.#members.delete(from)
-    if (growth > 0) this.#memory.take(growth)
-    else this.#memory.release(-growth)
+    this.#memory.hold(this.#memory.bytes + growth)
     this.#scheduleCheck()
   }
 

@@ -9,7 +9,7 @@ import { bytesOf, type Channels, copyOf, type Message, OWN, type Source } from '
 /** A message waits this long for an earlier one of its connection. Then its subscribers are disconnected. */
 export const MAX_HOLD_MS = 2000
 
-/** The memory limit for the messages that wait here. Beyond it, they are dropped and all subscribers disconnected. */
+/** The memory limit for the messages that wait here. Beyond it, they are dropped and the subscribers disconnected. */
 const MAX_BYTES = 32 << 20
 
 /** The messages of an instance, followed by the plain ones that had to wait for it. */
@@ -27,6 +27,8 @@ interface Batch {
  * connection, and a plain one the last instance with a message of its connection. Each waits for what it names.
  */
 export class Deliveries implements MessageListener {
+  /** Until the replica is ready, it executes old commands, whose messages a subscriber may have had. */
+  isLive = false
   readonly #replica: Requests
   readonly #runtime: Runtime
   readonly #channels: Channels
@@ -39,10 +41,8 @@ export class Deliveries implements MessageListener {
   readonly #executed = new Map<string, Batch>()
   readonly #awaited = new Map<string, Batch>()
   #bytes = 0
-  /** The sources of which a message was dropped. Their subscribers are disconnected before the next delivery. */
+  /** See {@link dropped}. */
   readonly #gaps = new Set<Source>()
-  /** Until the replica is ready, it executes old commands, whose messages a subscriber may have had. */
-  #isLive = false
   #isDelivering = false
   #timer: Timer | null = null
 
@@ -82,19 +82,19 @@ export class Deliveries implements MessageListener {
     const session = this.#lanes.get(lane)
     if (session !== undefined) session.lastInstance = this.#replica.executing
     const message = { kind, channel, payload, about: channel, from: after?.origin ?? OWN, isLogged: true }
-    this.executed('published', message, after)
-  }
-
-  /** Takes a message of the command that is executing, and copies it. It cannot be delivered within the command. */
-  executed(source: Source, message: Message<Uint8Array>, after: NoticeId | null = null): void {
     if (!this.#channels.mayReceive(message)) return
     const instance = this.#replica.executing
-    if (this.#isLive && instance !== null) this.#add(this.#executed, instance, message, after)
-    else this.#gaps.add(source)
+    if (this.isLive && instance !== null) this.#add(this.#executed, instance, message, after)
+    else this.dropped('published')
+  }
+
+  /** Disconnects the subscribers of a source before the next delivery. That is not possible within a command. */
+  dropped(source: Source): void {
+    this.#gaps.add(source)
   }
 
   skipped(): void {
-    this.#isLive = false
+    this.isLive = false
     this.#gaps.add('published').add('keyspace')
   }
 
@@ -116,7 +116,7 @@ export class Deliveries implements MessageListener {
 
   /** Delivers what need not wait any longer. Call it at the end of each turn. */
   deliver(): void {
-    this.#isLive ||= this.#replica.notReady === null
+    this.isLive ||= this.#replica.notReady === null
     // Sending may let a connection continue, which ends with another call.
     if (this.#isDelivering || this.#bytes + this.#memory.bytes + this.#gaps.size === 0) return
     this.#isDelivering = true
@@ -126,9 +126,7 @@ export class Deliveries implements MessageListener {
       if (!this.#deliverBatch(batch)) break
       this.#executed.delete(key)
     }
-    const growth = this.#bytes - this.#memory.bytes
-    if (growth > 0) this.#memory.take(growth)
-    else this.#memory.release(-growth)
+    this.#memory.hold(this.#bytes)
     this.#isDelivering = false
   }
 
@@ -138,10 +136,7 @@ export class Deliveries implements MessageListener {
   }
 
   #add(batches: Map<string, Batch>, instance: EpochInstance, given: Message<Uint8Array>, after: NoticeId | null): void {
-    if (this.#bytes + bytesOf(given) > MAX_BYTES) {
-      this.#gaps.add('published').add('keyspace')
-      return
-    }
+    if (this.#bytes + bytesOf(given) > MAX_BYTES) return this.dropped('published')
     const key = keyOf(instance)
     const batch = batches.get(key) ?? { instance, messages: [], delivered: 0, sinceMs: this.#runtime.now() }
     if (batch.messages.push({ message: copyOf(given), after }) === 1) batches.set(key, batch)

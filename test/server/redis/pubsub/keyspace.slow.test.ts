@@ -131,4 +131,23 @@ test('a replica that installs a checkpoint disconnects its subscribers, and serv
     assert.equal(again.messages, ['srem', 'del'])
   }, LAN))
 
+test('a burst of events reaches a pattern, and one beyond the limit disconnects only its subscribers', () =>
+  withSites(async ({ sites, sleep }) => {
+    const [writer, news, matching] = [sites[0].redis(), await subscribe(sites[1], 'news'), sites[1].redis()]
+    await matching.call('psubscribe', '__keyevent@0__:none*')
+    const subscriber = await subscribe(sites[1], '__keyevent@0__:set')
+    const burst = "for i = 1, ARGV[1] do redis.call('set', KEYS[1], '') end redis.call('publish', 'news', ARGV[1])"
+    await writer.call('eval', burst, 1, 'k', 60_000)
+    await sleep(1000)
+    assert.equal([matching.isOpen, subscriber.messages.length], [true, 60_000])
+    await writer.call('eval', burst, 1, 'k'.repeat(8000), 5000)
+    await sleep(1000)
+    assert.equal([matching.isOpen, subscriber.isOpen, subscriber.messages.length], [false, false, 60_000])
+    assert.equal([news.isOpen, news.messages], [true, ['60000', '5000']])
+    const next = await subscribe(sites[1], '__keyevent@0__:set')
+    await writer.call('set', 'next', 1)
+    await sleep(100)
+    assert.equal(next.messages, ['next'])
+  }, LAN))
+
 test.run()

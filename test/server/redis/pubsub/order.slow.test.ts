@@ -1,5 +1,4 @@
 import * as assert from 'uvu/assert'
-import { OWN_CLUSTER_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import { MAX_HOLD_MS } from '../../../../src/server/redis/pubsub/deliveries.ts'
 import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
@@ -228,9 +227,7 @@ for (const isPipelined of [false, true]) {
     withSites(
       async ({ sites, sleep }) => {
         const [subscriber, redis, random] = [await subscribe(sites[1]), sites[0].redis(), new Random(freshSeed())]
-        const upgraded = sleep(300).then(() =>
-          sites[0].runner.change({ kind: 'upgrade', clusterVersion: OWN_CLUSTER_VERSION }, true),
-        )
+        const upgraded = sleep(300).then(() => sites[0].runner.change({ kind: 'upgrade' }, true))
         const replies: Promise<unknown[]>[] = []
         for (let n = 0; n < 200; n++) {
           replies.push(redis.pipeline(random.pick(WAYS)(String(n))))

@@ -60,8 +60,6 @@ interface Cursor extends WatchPosition {
 export interface WatchRequest {
   readonly prefix: Uint8Array
   readonly token: string
-  /** See `encodeWatch`. */
-  readonly skipsGaps: boolean
   readonly respond: Respond
   readonly sinceMs: number
   /** It is null until the token was looked up in the log, and out of date while the request is asleep. */
@@ -141,7 +139,7 @@ export class Watches implements TurnPart {
   /** Accepts a watch request; `respond` is called exactly once. Throws an `EpaxosError` if the request is refused. */
   submit(group: Uint8Array, respond: Respond): void {
     const { clock, arm } = this.#options
-    const { prefix, token, skipsGaps } = decodeWatch(group)
+    const { prefix, token } = decodeWatch(group)
     const [position = ''] = token.split(LONG_KEY_MARK, 1)
     if (position.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
     if (this.#waiting.size >= MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
@@ -151,7 +149,7 @@ export class Watches implements TurnPart {
     this.keep()
     const nowMs = clock.now()
     this.#lastAskedMs = nowMs
-    const waiting = { prefix, token, skipsGaps, respond, sinceMs: nowMs, cursor: null, lacksRoom: false }
+    const waiting = { prefix, token, respond, sinceMs: nowMs, cursor: null, lacksRoom: false }
     this.#waiting.add(waiting)
     this.#awake.add(waiting)
     this.dueMs = nowMs
@@ -425,7 +423,7 @@ export class Watches implements TurnPart {
 
   /** Reads the log from a cursor, and returns the new cursor. At the end of the log, that is in the current epoch. */
   #readOn(request: WatchRequest, cursor: Cursor, log: ChangeLog, left = SCAN_BYTES): Cursor {
-    const { prefix, skipsGaps } = request
+    const { prefix } = request
     const { seen } = cursor
     const { next } = cursor.span
     if (cursor.position === log.end && next === null) return cursor
@@ -438,11 +436,7 @@ export class Watches implements TurnPart {
       left -= BLOCK_WORK + changes.length
       // The client has seen this instance on another replica.
       if (has(seen, row, slot)) continue
-      for (const gap of gaps) {
-        if (!gap.affects(prefix)) continue
-        if (!skipsGaps) return this.#allKeys(cursor, log)
-        this.#writeChange(ChangeType.compacted, gap.name, NOTHING)
-      }
+      if (gaps.some((gap) => gap.affects(prefix))) return this.#allKeys(cursor, log)
       read.push({ row, first: slot, count: 1 })
       if (!copyChanges(block, prefix, this.#out, this.#keys)) return this.#allKeys(cursor, log)
     }
