@@ -67,10 +67,11 @@ for (const roundTripMs of [0.2, 30]) {
 
 const AT_30_MS = { roundTripMs: apart(30) }
 
-/** Rewrites a long key until this many MiB of recent writes are added. */
+/** Writes long keys until this many MiB of recent writes are added. */
 async function fill(site: Site, mib: number): Promise<void> {
-  const script = "for _ = 1, ARGV[1] do redis.call('set', KEYS[1], '') end return redis.call('del', KEYS[1])"
-  assert.is(await site.redis().call('EVAL', script, 1, 'filler'.padEnd(8190, '.'), 128 * mib), 1)
+  const script =
+    "for i = 1, ARGV[1] do redis.call('set', KEYS[1] .. i, '') redis.call('del', KEYS[1] .. i) end return 1"
+  assert.is(await site.redis().call('EVAL', script, 1, '{filler}'.padEnd(8186, '.'), 129 * mib), 1)
 }
 
 /** Collects the footprints of the trims that a site proposes. */
