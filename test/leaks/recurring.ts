@@ -347,9 +347,13 @@ export const RECURRING: readonly Recurring[] = [
     async repeat(cluster) {
       const counts = () => Promise.all(IDS.map((id) => metric(cluster, id, 'epaxos_checkpoints_total')))
       const before = await counts()
-      await http(cluster, 0, 'PUT /kv/key', 'x'.repeat(64 << 10))
-      await http(cluster, 0, 'DELETE /kv/key')
-      await until(async () => (await counts()).every((count, id) => count > (before[id] as number)), 'checkpoints')
+      // The journal must grow by the size of the last checkpoint, which may include the value.
+      const writeAndCheck = async () => {
+        await http(cluster, 0, 'PUT /kv/key', 'x'.repeat(64 << 10))
+        await http(cluster, 0, 'DELETE /kv/key')
+        return (await counts()).every((count, id) => count > (before[id] as number))
+      }
+      await until(writeAndCheck, 'checkpoints')
     },
   },
   {
