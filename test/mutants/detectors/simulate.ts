@@ -41,12 +41,6 @@ function withScenario(name: ScenarioName): (options: Options) => Options | null 
   }
 }
 
-/** Every seed has applications that only publish and subscribe, for long enough to see restarts. */
-function withMessages(drawn: Options): Options {
-  const applications = { redis: 4, library: 0, scenarios: ['messages'], thinkMs: 30, delayMs: 1, breakMs: 0 } as const
-  return withChanges({ ...drawn, machine: 'kv', applications })
-}
-
 const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> = {
   drawn: (options) => options,
   absences: withAbsences,
@@ -64,7 +58,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),
   leases: withScenario('leases'),
-  messages: withMessages,
+  messages: ({ seed }) => publishing(seed),
   local: withScenario('local'),
   'local across regions': (drawn) => {
     const options = drawn.replicas === 3 ? withScenario('local')(drawn) : null

@@ -5,6 +5,7 @@ import { freshSeed } from '../../support/random.ts'
 import { reduced, rounds, some, volume } from '../../support/volumes.ts'
 import { drawOptions, type Options } from '../options.ts'
 import { failureText } from '../report.ts'
+import { publishing } from '../scenarios/applications.ts'
 import { runWith, Series } from '../series.ts'
 import { withApplications, withChanges, withStrings, withUpgrades } from '../variants.ts'
 
@@ -30,6 +31,14 @@ test('keep their order, their transactions and their jobs, from a fresh seed on'
   for (const { seed } of [...drawn(freshSeed())].slice(0, rounds(reduced(2, 1)))) {
     const outcome = await series.run(seed)
     volume('simulated clusters with applications', 1)
+    assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
+  }
+})
+
+test('get each message once and in order, or are disconnected, from a fresh seed on', async () => {
+  for (let seed = freshSeed(), left = rounds(2); left > 0; left--, seed++) {
+    const outcome = await runWith(publishing(seed), [wasmEngine])
+    volume('simulated clusters with publishers', 1)
     assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
   }
 })

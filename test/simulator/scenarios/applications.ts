@@ -1,7 +1,7 @@
 import { REFUSAL_MS } from '../../../src/consensus/node/clients/time/time-hold.ts'
 import type { ApplicationOptions } from '../applications/applications.ts'
 import { acrossRegions } from '../faults/regions.ts'
-import type { Options } from '../options.ts'
+import { type Options, stream } from '../options.ts'
 import { injected, isolate, type Scenario, type Script, scripted, sent } from './scenario.ts'
 
 /** Returns a run in which the applications send nearly all requests. */
@@ -40,6 +40,31 @@ export const WATCH_AND_LEARNER: Scenario = {
     },
   ),
   reaches: ['EXEC done under WATCH', 'EXEC aborted by WATCH', 'learners that join with the replicated state'],
+}
+
+/** The isolated member misses a change of epoch, so it installs a checkpoint. Restarts take many turns to replay. */
+export function publishing(seed: number): Options {
+  const random = stream(seed, 'faults of publishers')
+  const [first, second, third] = [0, 1, 2].map((id) => (id + seed) % 3) as [number, number, number]
+  const near = (ms: number) => ms + random.below(200)
+  const options = running(
+    { scenarios: ['messages'], redis: 5, library: 0, thinkMs: 30, breakMs: 4000 },
+    {
+      durationMs: 6000,
+      workPerTurn: 1,
+      changes: {},
+      network: { jitterMs: 5, split: true },
+      faults: [
+        { atMs: near(800), kind: 'cut', from: first, to: second, how: random.pick(['closed', 'silent']), forMs: 700 },
+        { atMs: near(1800), kind: 'crash', replica: first, forMs: 100 },
+        { atMs: near(2500), kind: 'crashSending', replica: second, messageType: 'commit', afterMs: 0, forMs: 100 },
+        { atMs: near(3300), kind: 'partition', side: [third], how: 'closed', forMs: 1200 },
+        { atMs: near(3600), kind: 'change', what: 'rollover', replica: first, member: 0, force: true },
+        { atMs: near(5200), kind: 'change', what: 'rollover', replica: second, member: 0, force: true },
+      ],
+    },
+  )
+  return { ...options, seed }
 }
 
 /** Applications on the Redis port and the client library. */
@@ -131,11 +156,8 @@ export const APPLICATIONS: readonly Scenario[] = [
     reaches: ['jobs delivered', 'jobs put back', 'blocked clients woken', ...sent('notice', 'noticeStatus')],
   },
   {
-    name: 'clients publish in all ways while their connections break',
-    options: running(
-      { scenarios: ['messages'], redis: 4, library: 0, breakMs: 1000 },
-      { durationMs: 2000, network: { jitterMs: 20 } },
-    ),
+    name: 'clients publish through resets, crashes, cuts, an install and changes of epoch',
+    options: publishing(1),
     reaches: ['messages delivered in order'],
   },
   {

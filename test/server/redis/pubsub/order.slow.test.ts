@@ -1,5 +1,11 @@
 import * as assert from 'uvu/assert'
+import { FootprintBuilder } from '../../../../src/core/engine/footprint.ts'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { MAX_HOLD_MS } from '../../../../src/server/redis/pubsub/deliveries.ts'
+import { putCommand } from '../../../../src/store/encoding/commands.ts'
+import { publishCommand } from '../../../../src/store/encoding/message-command.ts'
+import { orderOf, scriptCommand } from '../../../../src/store/encoding/script-command.ts'
+import { interferes } from '../../../../src/testing/check/commands.ts'
 import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
@@ -146,6 +152,23 @@ for (const [where, commands] of Object.entries({
       for (const { messages } of subscribers) assert.equal(messages, ['m'])
     }, NEAR))
 }
+
+test('a logged message interferes with the commands of its own connection, and with no key of its name', () => {
+  const store = new KeyValueStore()
+  const footprintOf = (command: Uint8Array) => {
+    const keys = new FootprintBuilder()
+    store.footprint(command, 0, command.length, keys)
+    return keys.take()
+  }
+  const [channel, payload] = [Buffer.from('news'), Buffer.from('m')]
+  const message = (lane: number) => publishCommand({ kind: 'channels', channel, payload, lane, after: null })
+  const call = { text: payload, keys: [], args: [], database: 0, seed: 0, version: 2, isReadOnly: false } as const
+  const others = [message(1), scriptCommand({ ...call, namespaces: [orderOf(1)] }), message(2), putCommand('news', 'v')]
+  assert.equal(
+    others.map((other) => interferes(footprintOf(message(1)), footprintOf(other))),
+    [true, true, false, false],
+  )
+})
 
 test('no message is sent for a command that is rolled back', () =>
   withSites(async ({ sites, sleep }) => {
