@@ -59,8 +59,8 @@ export function publishing(seed: number): Options {
         { atMs: near(1800), kind: 'crash', replica: first, forMs: 100 },
         { atMs: near(2500), kind: 'crashSending', replica: second, messageType: 'commit', afterMs: 0, forMs: 100 },
         { atMs: near(3300), kind: 'partition', side: [third], how: 'closed', forMs: 1200 },
-        { atMs: near(3600), kind: 'change', what: 'rollover', replica: first, member: 0, force: true },
-        { atMs: near(5200), kind: 'change', what: 'rollover', replica: second, member: 0, force: true },
+        { atMs: near(3600), kind: 'endWrites', forMs: 100 },
+        { atMs: near(5200), kind: 'change', what: 'add', replica: second, member: 0, force: false },
       ],
     },
   )

@@ -40,6 +40,8 @@ export class Deliveries implements MessageListener {
   /** The batches that have executed, in that order, and those that have not. The keys name their instances. */
   readonly #executed = new Map<string, Batch>()
   readonly #awaited = new Map<string, Batch>()
+  /** The keys of the awaited instances that have begun to execute. A replica that lags may await very many others. */
+  readonly #begun = new Set<string>()
   #bytes = 0
   /** See {@link dropped}. */
   readonly #gaps = new Set<Source>()
@@ -79,11 +81,11 @@ export class Deliveries implements MessageListener {
   }
 
   published({ kind, channel, payload, lane, after }: LoggedMessage): void {
-    const session = this.#lanes.get(lane)
-    if (session !== undefined) session.lastInstance = this.#replica.executing
+    const [session, instance] = [this.#lanes.get(lane), this.#replica.executing]
+    if (session !== undefined) session.lastInstance = instance
+    this.#noteBegun(instance)
     const message = { kind, channel, payload, about: channel, from: after?.origin ?? OWN, isLogged: true }
     if (!this.#channels.mayReceive(message)) return
-    const instance = this.#replica.executing
     if (this.isLive && instance !== null) this.#add(this.#executed, instance, message, after)
     else this.dropped('published')
   }
@@ -96,6 +98,7 @@ export class Deliveries implements MessageListener {
   skipped(): void {
     this.isLive = false
     this.#gaps.add('published').add('keyspace')
+    for (const key of this.#awaited.keys()) this.#begun.add(key)
   }
 
   /**
@@ -111,6 +114,8 @@ export class Deliveries implements MessageListener {
     if (!this.#replica.hasExecuted(instance)) this.#add(this.#awaited, instance, message, null)
     else if (this.#executed.has(keyOf(instance))) this.#add(this.#executed, instance, message, null)
     else return this.#channels.publish(message)
+    // Until the replica is ready, a checkpoint may include the instance.
+    this.#noteBegun(this.isLive ? this.#replica.executing : instance)
     return this.#channels.receivers(message.kind, message.channel)
   }
 
@@ -150,10 +155,17 @@ export class Deliveries implements MessageListener {
     }
   }
 
+  #noteBegun(instance: EpochInstance | null): void {
+    if (instance === null || this.#awaited.size === 0) return
+    if (this.#awaited.has(keyOf(instance))) this.#begun.add(keyOf(instance))
+  }
+
   /** Plain messages follow those of their instance, and do not wait for other instances. */
   #releaseAwaited(): void {
-    for (const [key, batch] of this.#awaited) {
+    for (const key of this.#begun) {
+      const batch = this.#awaited.get(key) as Batch
       if (!this.#replica.hasExecuted(batch.instance)) continue
+      this.#begun.delete(key)
       this.#awaited.delete(key)
       const executed = this.#executed.get(key)
       if (executed === undefined) this.#deliverBatch(batch)
