@@ -1,5 +1,5 @@
 # In a clone: docker build --tag epaxos --file deploy/Dockerfile .
-FROM node:24.22.1-trixie-slim@sha256:43b9ba1142b8dcf33fa8f922ca1be85714adc444e0586c7cf7726daaeabc1bea AS node
+FROM node:26.15.1-trixie-slim AS node
 
 FROM node AS package
 WORKDIR /package

@@ -10,7 +10,7 @@ import { isAbsolute, join, relative, sep } from 'node:path'
 import { rollup } from '@rollup/wasm-node'
 import { transform } from 'esbuild'
 
-/** Since Node.js 22, an `import` of this module runs its getters, which load undici. */
+/** An `import` of this module runs its getters, which load undici. */
 const HTTP_IMPORT = /^import (\{[^}]*\}) from "node:http";$/gm
 
 const withoutHttpImport = (code) =>
@@ -24,7 +24,7 @@ const typescript = (root) => ({
   async transform(text, sourcefile) {
     const tsconfigRaw = { compilerOptions: { verbatimModuleSyntax: true } }
     const banner = `// ${relative(root, sourcefile).replaceAll(sep, '/')}`
-    const { code } = await transform(text, { loader: 'ts', target: 'node20', sourcefile, tsconfigRaw, banner })
+    const { code } = await transform(text, { loader: 'ts', target: 'node26', sourcefile, tsconfigRaw, banner })
     return withoutHttpImport(code)
   },
 })

@@ -15,7 +15,7 @@ const IMPORTED = ['lmdb']
 /** What must be loaded before a package. Bundles that share chunks do not keep the order of their imports. */
 const PRELOADED = { '@peculiar/x509': ['reflect-metadata'] }
 
-/** Since Node.js 22, an `import` of this module runs its getters, which load undici: a sixth of the startup time. */
+/** An `import` of this module runs its getters, which load undici: a sixth of the startup time. */
 const HTTP = 'node:http'
 const HTTP_GETTERS = ['WebSocket', 'CloseEvent', 'MessageEvent']
 

@@ -39,7 +39,7 @@ const REPLACEMENTS = [
   ['(client|library) links?', 'connection'],
   ['(?<!@)links?', 'connection', /src\/client\//],
   ['(?<!@)links?', 'step (of a chain)', /src\/consensus\/execution\//],
-  ['(?<!in a )rows?', 'definition (of a command)', /src\/(store|server\/redis)\//],
+  ['(?<!in a )rows?', 'definition (of a command)', /src\/(store|server\/redis(?!\/pubsub))\//],
   ['session tables?', 'session registry'],
   ['(?<!hash |command )tables?', 'keyspace', /src\/store\/keyspace\//],
   ['he|his|him|somebody|nobody|whoever', 'the name of the actor: the client, the operator, the replica'],

@@ -13,10 +13,10 @@ const MAKERS = ['scripts/typescript-modules.mjs', 'scripts/required-packages.mjs
 /** Starts the second to last line of a bundle, which lists its source files and their stamps. */
 const SOURCES = '\n//# sources='
 
-/** Returns the source text of a program's bundle. */
-export async function sourceOf(path) {
+/** Returns the source text of a program's bundle; null if it must be built first. */
+export function cachedSourceOf(path) {
   const kept = keptOf(path)
-  return (kept && read(kept)) ?? (await bundle([path]))
+  return kept && read(kept)
 }
 
 /** Returns the path of the bundle, which runs without typescript.mjs; null for a program outside this project. */
@@ -71,14 +71,14 @@ async function compile(paths, options, texts = new Map()) {
     bundle: true,
     format: 'esm',
     platform: 'node',
-    target: 'node20',
+    target: 'node26',
     write: false,
     ...options,
   })
 }
 
 /** Returns the text of the last bundle. */
-async function bundle(paths) {
+export async function bundle(paths) {
   const { outputFiles, metafile } = await compile(paths, {
     splitting: paths.length > 1,
     // The loader runs a bundle under the URL of its source, so a relative path would not find a chunk.

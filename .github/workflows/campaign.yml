@@ -13,7 +13,7 @@ jobs:
     name: npm audit and npm outdated
     runs-on: ubuntu-24.04
     timeout-minutes: 10
-    container: node:20-bookworm
+    container: node:26-bookworm
     steps:
       - uses: actions/checkout@v4
       - run: npm ci --no-audit --no-fund
@@ -22,22 +22,13 @@ jobs:
       - run: npm audit
 
   campaign:
-    name: npm run ${{ matrix.script }}, on Node ${{ matrix.node }}
+    name: npm run campaign
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     container:
-      image: node:20-bookworm
+      image: node:26-bookworm
       # Tests create namespaces, trace processes, and expect orphans to be reaped.
       options: --privileged --init
-    strategy:
-      fail-fast: false
-      matrix:
-        include:
-          - { node: 24, script: campaign }
-          # The gate runs only a part of the tests on these versions.
-          - { node: 20, script: 'test:all' }
-          - { node: 22, script: 'test:all' }
-          - { node: 26, script: 'test:all' }
     steps:
       - uses: actions/checkout@v4
         with:
@@ -47,4 +38,4 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/install campaign
       - run: npm ci --no-audit --no-fund
-      - run: .ci/on-node ${{ matrix.node }} npm run ${{ matrix.script }}
+      - run: .ci/on-node 26 npm run campaign

@@ -86,7 +86,7 @@ function report(title: string, figures: string, problem: string | false): void {
 async function compareClosed(title: string, clusters: Replicas[], loop: ClosedLoop, beside: number): Promise<void> {
   const pairs: [own: Throughput, other: Throughput][] = []
   const ratio = () => medianOf(pairs, ([own, other]) => own.perSecond / Math.max(other.perSecond, 1))
-  for (let runs = RUNS; pairs.length < runs; ) {
+  for (let runs = RUNS; pairs.length < runs;) {
     const pair: Throughput[] = []
     for (const at of pairs.length % 2 === 0 ? [0, 1] : [1, 0])
       pair[at] = await runClosed(clusters[at] as Replicas, loop, beside, CLOSED_MS)

@@ -113,7 +113,7 @@ function connect(): Promise<Connection> {
 async function fill(): Promise<void> {
   const connection = await connect()
   const value = new Uint8Array(VALUE_BYTES)
-  for (let first = 0; first < KEYS; ) {
+  for (let first = 0; first < KEYS;) {
     const turn: Promise<void>[] = []
     for (let i = 0; i < 4 && first < KEYS; i++, first += FILL_GROUP) {
       const commands = Array.from({ length: FILL_GROUP }, (_, k) => putCommand(`key ${first + k}`, value))

@@ -36,7 +36,7 @@ async function measure(): Promise<{ watched: number[]; plain: number[] }> {
   const watched: number[] = []
   const plain: number[] = []
   let before = read()
-  for (const endMs = performance.now() + RUN_MS; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + RUN_MS; performance.now() < endMs;) {
     await Promise.all(clients.map((client) => client.put(`key/${plain.length}/written`, 'value')))
     const after = read()
     watched.push(after[0] - before[0])

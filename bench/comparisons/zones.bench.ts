@@ -28,12 +28,7 @@ const EVENTS = { rate: 200, seconds: 8, longSeconds: 25 }
 const FULL = { runs: 3, seconds: 3 }
 const SMOKE = { runs: 1, seconds: 0.3 }
 
-/** This version of Node.js, in a form that loads uWebSockets.js. On Debian 12, Node.js 24 needs a newer glibc. */
-const UWS_NODE = [process.execPath, join(ROOT, '.ci/nodes/24-uws/bin/node')].find(
-  (node) =>
-    `${spawnSync(node, ['--require', 'uWebSockets.js', '--print', 'process.version'], { cwd: ROOT }).stdout}` ===
-    `${process.version}\n`,
-)
+const HAS_UWS = spawnSync(process.execPath, ['--require', 'uWebSockets.js', '--eval', ''], { cwd: ROOT }).status === 0
 
 interface Variant {
   readonly system: 'epaxos' | 'etcd'
@@ -54,9 +49,7 @@ await runPart('zones', measure, [
     'includes the clients, the relays and the idle clusters.',
   `Events: a new cluster runs alone, once. Each phase lasts ${EVENTS.seconds} s: after its start, with its first ` +
     `checkpoint, its first scrape and its first reads, after a burst, and after a lull of ${EVENTS.longSeconds} s.`,
-  UWS_NODE === undefined
-    ? 'uWebSockets.js could not be loaded.'
-    : 'Both variants of epaxos run on the same binary of Node.',
+  ...(HAS_UWS ? [] : ['uWebSockets.js could not be loaded.']),
 ])
 
 async function measure({ smoke, steps }: Run): Promise<Tables> {
@@ -65,12 +58,8 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   const relay = buildGo('relay')
   const { runs, seconds } = smoke ? SMOKE : FULL
   const { installed, missing } = installedOf('zones', SYSTEMS)
-  const variants = installed.map(
-    ([system, { program }]) =>
-      ({ system, flags: '', program: (system === 'epaxos' && UWS_NODE) || program }) as Variant,
-  )
-  if (UWS_NODE !== undefined)
-    variants.push({ system: 'epaxos', flags: '--server uws --journal lmdb', program: UWS_NODE })
+  const variants = installed.map(([system, { program }]) => ({ system, flags: '', program }) as Variant)
+  if (HAS_UWS) variants.push({ system: 'epaxos', flags: '--server uws --journal lmdb', program: process.execPath })
   const table = new MedianRows()
   const compare = async (clusters: readonly Cluster[], load: (typeof LOADS)[number]) => {
     for (let run = 0; run <= runs; run++) {

@@ -1,6 +1,6 @@
 /**
  * Measures a restart of the SQLite example: the CPU time and peak memory of a new process, until its one replica has
- * restored a checkpoint and counted all rows. It needs Node 24. `BENCH_MB` is the size of the snapshot (540), and
+ * restored a checkpoint and counted all rows. `BENCH_MB` is the size of the snapshot (540), and
  * `BENCH_RUNS` the number of restarts (3). A row has about 100 bytes.
  */
 
@@ -27,8 +27,6 @@ const VERSION = {
     count: 'SELECT count(*) AS count FROM accounts',
   },
 }
-
-if (Number.parseInt(process.versions.node, 10) < 24) throw new Error('needs Node 24: .ci/on-node 24 npm run bench …')
 
 const [step, directory] = process.argv.slice(2)
 if (directory === undefined) await main()

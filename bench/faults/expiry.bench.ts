@@ -75,7 +75,7 @@ const jumps = jump()
 const contenders = Promise.all(Array.from({ length: 2 * replicas.urls.length }, contend))
 await Promise.all(Array.from({ length: LANES }, setKeys))
 const areGone = () => [...leases.keys()].every((key) => seen.get(key)?.length === clients.length)
-for (const endMs = performance.now() + REST_MS; performance.now() < endMs && !areGone(); ) await pause(PACE_MS)
+for (const endMs = performance.now() + REST_MS; performance.now() < endMs && !areGone();) await pause(PACE_MS)
 isOver = true
 await Promise.all([contenders, jumps])
 for (const client of clients) await client.close()

@@ -40,7 +40,7 @@ export function time(fixture: Fixture, command: Uint8Array, ms: number): Timing 
   const ratios: number[] = []
   let [cpu, total, first] = [0, 0, 0]
   let hasSucceeded: boolean | null = null
-  for (let now = 0, batch = 1; now === 0 || now < end; ) {
+  for (let now = 0, batch = 1; now === 0 || now < end;) {
     const start = cpuNs()
     let isSpent = false
     for (let left = batch; left > 0 && !isSpent; left--) {

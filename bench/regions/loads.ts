@@ -38,7 +38,7 @@ export async function latenciesAt(cluster: Cluster, site: number, load: Load, { 
     const ownKey = randomUUID()
     // The first write also opens a session.
     await connection.put(ownKey, VALUE)
-    for (let sentMs = 0; sentMs < endMs; ) {
+    for (let sentMs = 0; sentMs < endMs;) {
       await pause(PAUSE_MS * Math.random())
       sentMs = performance.now()
       const [{ status }] = await Promise.allSettled([load.request(connection, ownKey)])

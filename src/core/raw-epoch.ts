@@ -254,7 +254,7 @@ export class RawEpoch {
   execute(): void {
     const { id, engine, emit, grant } = this.#options
     const order = engine.execute().slice()
-    for (let at = 0; at < order.length; ) {
+    for (let at = 0; at < order.length;) {
       let closes = false
       for (let left = order[at++] as number; left > 0; left--) {
         const [row, slot] = [order[at++] as number, order[at++] as number]

@@ -102,7 +102,6 @@ const REQUIREMENTS: Readonly<Record<string, readonly string[]>> = {
   zones: ['go', 'etcd'],
   expiry: ['faketime'],
   memory: ['Redis 8'],
-  sqlite: ['node:sqlite of Node 24'],
 }
 const testOf = (part: string) => requiring(test, ...(REQUIREMENTS[part] ?? []))
 

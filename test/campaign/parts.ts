@@ -86,8 +86,8 @@ export const PARTS: readonly Part[] = [
       { program: 'test/chaos/main.ts', args: ['--minutes', '2'] },
       { program: 'test/chaos/main.ts', args: ['--minutes', '1', '--members'] },
       {
-        // On Debian 12, uWebSockets.js loads only on Node 20. The step fails if it does not load.
-        launcher: ['.ci/on-node', '20', 'node'],
+        // The copy of uWebSockets.js has no binary for Node 26. The step fails if it does not load.
+        launcher: ['.ci/on-node', '24-uws', 'node'],
         program: 'test/chaos/main.ts',
         args: ['--minutes', '2', '--server', 'uws', '--journal', 'lmdb'],
       },

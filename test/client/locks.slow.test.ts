@@ -241,7 +241,7 @@ test('a rate limit is exact across all replicas, and reports when to retry', asy
   const first = await db.rateLimit('brief', brief)
   assert.equal(first, { allowed: true, remaining: 0, retryAfterMs: 700 })
   // A key may outlive its TTL slightly.
-  for (let use = first; ; ) {
+  for (let use = first; ;) {
     await pause(use.retryAfterMs)
     use = await db.rateLimit('brief', brief)
     if (use.allowed) break

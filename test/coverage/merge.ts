@@ -55,7 +55,7 @@ export function merge(recordings: readonly Recording[], prefix: string): FileCov
 function tokensOf(url: string, text: string, prefix: string, files: Map<string, Map<string, Token>>) {
   const { sources, mappings } = inlineSourceMap(text)
   const paths = sources
-    .map((source) => new URL(source, url))
+    .map((source) => new URL(source ?? '', url))
     .map((source) => (source.protocol === 'file:' ? fileURLToPath(source) : ''))
   const tokens = new Map<number, Token>()
   let lineStart = 0

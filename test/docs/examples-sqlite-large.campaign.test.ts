@@ -1,11 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { requiring } from '../support/requirements.ts'
 import { untilDone } from '../support/until.ts'
 import { withCluster } from './sqlite-cluster.ts'
 
-const tests = suite('the SQLite example with a large database')
-const test = requiring(tests, 'node:sqlite of Node 24')
+const test = suite('the SQLite example with a large database')
 
 const VERSION = {
   migration: 'CREATE TABLE t (id INTEGER PRIMARY KEY, body TEXT)',
@@ -33,4 +31,4 @@ test('restarts and replaces a member with 540 MB, and is full at the same write 
     await cluster.expect('size', [{ mb: 1020 }])
   }))
 
-tests.run()
+test.run()

@@ -2,15 +2,13 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { ErrorCode, restoreBackup } from '../../src/consensus/index.ts'
-import { requiring } from '../support/requirements.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { rejects } from '../support/throws.ts'
 import { until } from '../support/until.ts'
 import { some } from '../support/volumes.ts'
 import { sqliteMachine, withCluster } from './sqlite-cluster.ts'
 
-const suite = sideBySide('the SQLite example with other schemas', 6)
-const test = requiring(suite, 'node:sqlite of Node 24')
+const test = sideBySide('the SQLite example with other schemas', 6)
 
 /** The writes run three times, with `:n` from 1 to 3. Then `read` must return `value`. */
 const FEATURES: Record<string, { schema: string; writes: string[]; read: string; value: unknown }> = {
@@ -274,4 +272,4 @@ test('the status warns if a small database differs, as after an edit of a releas
     await until(() => /the state differs/.test(`${cluster.replica(1).status().warnings}`), 'the warning')
   }))
 
-suite.run()
+test.run()

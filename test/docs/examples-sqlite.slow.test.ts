@@ -5,30 +5,24 @@ import { promisify } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { withFolder } from '../support/cli.ts'
-import { installedNode, NODE_VERSION } from '../support/nodes.ts'
 import { freePorts } from '../support/ports.ts'
-import { requiring } from '../support/requirements.ts'
 import { until } from '../support/until.ts'
 
 const test = suite('the SQLite example')
 
 const ROOT = join(import.meta.dirname, '../..')
 const EXAMPLE = join(ROOT, 'examples/sqlite')
-const NODE = NODE_VERSION >= 24 ? process.execPath : (installedNode(24) as string)
 
 const run = promisify(execFile)
 
-requiring(test, 'packages of test/docs/node-24-types')('compiles as strict TypeScript', async () => {
-  const types = join(import.meta.dirname, 'node-24-types/node_modules/@types')
-  await run(join(ROOT, 'node_modules/.bin/tsc'), ['-p', EXAMPLE, '--typeRoots', types]).catch(({ stdout, message }) =>
+test('compiles as strict TypeScript', async () => {
+  await run(join(ROOT, 'node_modules/.bin/tsc'), ['-p', EXAMPLE]).catch(({ stdout, message }) =>
     assert.unreachable(stdout || message),
   )
 })
 
-const onNode24 = requiring(test, 'Node 24')
-
-onNode24('passes its own tests', async () => {
-  const { stdout } = await run(NODE, ['--test-reporter=tap', join(EXAMPLE, 'machine.test.ts')])
+test('passes its own tests', async () => {
+  const { stdout } = await run(process.execPath, ['--test-reporter=tap', join(EXAMPLE, 'machine.test.ts')])
   assert.match(stdout, '# pass 2')
 })
 
@@ -49,7 +43,9 @@ class Bank {
   async start(id: number): Promise<void> {
     const place = id < 3 ? ['--id', id, '--peers', this.peers.slice(0, 3)] : ['--join', this.peers[id]]
     const flags = [...place, '--data', join(this.#folder, `${id}`), '--port', this.#ports[id]].map(String)
-    const child = spawn(NODE, ['--no-warnings', join(EXAMPLE, 'server.ts'), ...flags], { stdio: ['ignore', 'pipe', 2] })
+    const child = spawn(process.execPath, ['--no-warnings', join(EXAMPLE, 'server.ts'), ...flags], {
+      stdio: ['ignore', 'pipe', 2],
+    })
     this.#children.set(id, child)
     const [output] = await Promise.race([once(child.stdout as NodeJS.ReadableStream, 'data'), once(child, 'exit')])
     assert.is(`${output}`, `replica ${id} is ready\n`)
@@ -68,7 +64,7 @@ class Bank {
   }
 }
 
-onNode24('survives kill -9 and the replacement of a member, without a failed call at the others', () =>
+test('survives kill -9 and the replacement of a member, without a failed call at the others', () =>
   withFolder(async (folder) => {
     const bank = new Bank(folder, await freePorts(8))
     const failures: string[] = []
@@ -116,7 +112,6 @@ onNode24('survives kill -9 and the replacement of a member, without a failed cal
       isLoading = false
       await Promise.all([0, 1, 2, 3].map((id) => bank.kill(id)))
     }
-  }),
-)
+  }))
 
 test.run()

@@ -1,4 +1,4 @@
-/** Runs the machine of examples/sqlite with any schema, on real replicas in this process. It needs Node 24. */
+/** Runs the machine of examples/sqlite with any schema, on real replicas in this process. */
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
@@ -15,7 +15,7 @@ export interface SqlResult {
 }
 
 export async function sqliteMachine(versions: Versions): Promise<StateMachine> {
-  // The path is computed, because the types of Node 20 lack node:sqlite.
+  // The path is computed, so that the example imports the built package, as it does for users.
   const example = await import(new URL('../../examples/sqlite/machine.ts', import.meta.url).href)
   return example.sqliteMachine(versions)
 }

@@ -432,7 +432,7 @@ export class Replica {
   #execute(): void {
     if (this.#era?.isOpen() === false) return
     const order = this.#engine.execute()
-    for (let i = 0; i < order.length && this.#era?.isOpen() !== false; ) {
+    for (let i = 0; i < order.length && this.#era?.isOpen() !== false;) {
       const size = order[i++] as number
       for (let k = 0; k < size; k++) {
         const [row, slot] = [order[i++] as number, order[i++] as number]

@@ -91,7 +91,7 @@ function readerOf(socket: Socket): (length: number) => Promise<Buffer> {
   let rest = Buffer.alloc(0)
   return async (length) => {
     const parts = [rest]
-    for (let received = rest.length; received < length; ) {
+    for (let received = rest.length; received < length;) {
       const { done, value } = await chunks.next()
       if (done) throw new Error('the connection is closed')
       parts.push(value)

@@ -41,7 +41,7 @@ export function read(image: Image, offset: number, length: number): Buffer {
 }
 
 export function write(image: Image, offset: number, data: Buffer): void {
-  for (let at = 0; at < data.length; ) {
+  for (let at = 0; at < data.length;) {
     const [number, start] = [Math.floor((offset + at) / BLOCK_BYTES), (offset + at) % BLOCK_BYTES]
     const piece = data.subarray(at, at + BLOCK_BYTES - start)
     const block = piece.length === BLOCK_BYTES ? piece : Buffer.from(image.get(number) ?? ZEROS)

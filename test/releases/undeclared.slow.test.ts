@@ -51,7 +51,7 @@ for (const [replicas, refusing] of [
 test('a replica that crashes under a load that never pauses refuses too', async () => {
   const cluster = await testCluster({ machine: first })
   await charge(cluster, 0, PRICE.order)
-  for (const endMs = cluster.now + 150; cluster.now < endMs; ) await charge(cluster, 0, PLAIN)
+  for (const endMs = cluster.now + 150; cluster.now < endMs;) await charge(cluster, 0, PLAIN)
   await cluster.crash(0)
   await rejects(cluster.deploy(release(PRICE.pricing), [0]), MISMATCH)
   await cluster.close()

@@ -1,11 +1,9 @@
-import { NODE_VERSION } from '../support/nodes.ts'
-
 /** The requirements that may be missing in CI. A test that is skipped for any other reason fails the run there. */
 const ALLOWED = [
   {
     requirement: 'uWebSockets.js',
-    applies: NODE_VERSION !== 20 && process.env.EPAXOS_ONLY_UWS !== '1',
-    reason: 'on Debian 12 it loads only on Node 20, and with a newer glibc; the gate runs these tests there',
+    applies: process.env.EPAXOS_ONLY_UWS !== '1',
+    reason: 'its copy on npm has no binary for Node 26; the gate runs these tests on Node 24',
   },
   {
     requirement: 'Linux',

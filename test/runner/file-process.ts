@@ -9,7 +9,6 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { moduleOf } from '../../scripts/typescript-modules.mjs'
 import type { TestEvent } from '../support/events.ts'
-import { NODE_VERSION } from '../support/nodes.ts'
 import { tierOf } from './selection.ts'
 
 const FILE_MAIN = fileURLToPath(new URL('file-main.ts', import.meta.url))
@@ -45,7 +44,7 @@ const groups = new Set<number>()
 /** Runs the file, and kills it after `timeoutMs`. No process of its group is left when the promise resolves. */
 export async function runFile(file: string, timeoutMs: number): Promise<FileRun> {
   const startedAt = performance.now()
-  const child = spawn(process.execPath, [...flagsOf(file), ...(await programOf(file))], {
+  const child = spawn(process.execPath, await programOf(file), {
     stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
     detached: HAS_GROUPS,
     env: environmentOf(file),
@@ -80,14 +79,6 @@ export async function runFile(file: string, timeoutMs: number): Promise<FileRun>
 /** Kills all running test files. */
 export function killAll(): void {
   for (const group of groups) killGroup(group)
-}
-
-/**
- * Most fast files end before optimized code has repaid its compilation, so V8 optimizes only their hottest functions.
- * Later versions of Node.js lack this flag.
- */
-function flagsOf(file: string): string[] {
-  return tierOf(file) === 'fast' && NODE_VERSION === 20 ? ['--interrupt-budget=1000000'] : []
 }
 
 function environmentOf(file: string): NodeJS.ProcessEnv {

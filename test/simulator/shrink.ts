@@ -26,7 +26,7 @@ export class Shrinker {
   }
 
   async run(): Promise<Shrunk> {
-    for (let before = Number.POSITIVE_INFINITY; this.#best.events < before; ) {
+    for (let before = Number.POSITIVE_INFINITY; this.#best.events < before;) {
       before = this.#best.events
       await this.#endSooner()
       await this.#dropFaults()
@@ -37,7 +37,7 @@ export class Shrinker {
 
   async #dropFaults(): Promise<void> {
     for (let size = this.#best.options.faults.length; size >= 1; size = Math.floor(size / 2)) {
-      for (let at = 0; at < this.#best.options.faults.length; ) {
+      for (let at = 0; at < this.#best.options.faults.length;) {
         const { faults } = this.#best.options
         const without = faults.filter((_, i) => i < at || i >= at + size)
         if (!(await this.#try({ ...this.#best.options, faults: without }))) at += size

@@ -5,7 +5,6 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { NODES } from './nodes.ts'
 import { until } from './until.ts'
 
 /** The package's command, as published. */
@@ -65,11 +64,9 @@ export class Cli {
     const line = program.length > 0 ? [...program, ...args] : [process.execPath, PROGRAM, ...args]
     if (line.includes(PROGRAM) && !existsSync(PROGRAM)) throw new Error('dist/ is missing: npm run build')
     const [file, ...rest] = line
-    // The gate's options name a startup snapshot, which only its own version of Node.js can load.
-    const ofVersion = NODES.some((node) => line.includes(node) && node !== process.execPath) ? { NODE_OPTIONS: '' } : {}
     this.process = spawn(file as string, rest, {
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { ...plainEnvironment(), ...ofVersion, ...env },
+      env: { ...plainEnvironment(), ...env },
       detached: group,
       ...(cwd === undefined ? {} : { cwd }),
     })

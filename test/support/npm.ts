@@ -9,7 +9,6 @@ export const PACKAGE_DIRECTORIES = [
   'examples/bullmq',
   'examples/fastify',
   'scripts/reference',
-  'test/docs/node-24-types',
   'test/runtimes',
   'test/server/redis/applications',
 ] as const

@@ -11,7 +11,7 @@ import { delimiter, join } from 'node:path'
 import { findFlatc } from '../../scripts/flatc.mjs'
 import { redisBinary } from '../server/redis/real-redis.ts'
 import { report } from './events.ts'
-import { installedNode, NODE_VERSION, NODES } from './nodes.ts'
+import { OLDER_NODE } from './nodes.ts'
 import { hasPackages, PACKAGE_DIRECTORIES } from './npm.ts'
 
 type Define = (title: string, body: () => Promise<void> | void) => void
@@ -53,11 +53,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   flatc: () => findFlatc() !== null,
   'Redis 8': () => redisBinary() !== null,
   'uWebSockets.js': () => loads('uWebSockets.js'),
-  'Node 22': () => NODE_VERSION >= 22 || installedNode(22) !== null,
-  'Node 24': () => NODE_VERSION >= 24 || installedNode(24) !== null,
-  'Node 20 and 24': () => installedNode(20) !== null && installedNode(24) !== null,
-  'node:sqlite of Node 24': () => NODE_VERSION >= 24,
-  'three versions of Node': () => NODES.length >= 3,
+  'an older Node': () => existsSync(OLDER_NODE),
   ...Object.fromEntries(PACKAGE_DIRECTORIES.map((path) => [`packages of ${path}`, () => hasPackages(path)])),
   'Python applications': () => succeeds('/usr/bin/python3', '-c', 'import django_redis, rq, celery, channels_redis'),
   'Ruby applications': () => succeeds('ruby', '-e', 'require "sidekiq"'),

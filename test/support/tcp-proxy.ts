@@ -55,7 +55,7 @@ export class TcpProxy {
     this.#sockets.add(from)
     from.setNoDelay()
     const late: Buffer[] = []
-    from.on('data', (bytes) => {
+    from.on('data', (bytes: Buffer) => {
       if (this.bytesPerSecond > 0) {
         from.pause()
         setTimeout(() => this.#shut || from.resume(), (1000 * bytes.length) / this.bytesPerSecond)

@@ -55,7 +55,7 @@ export async function runLoad(
 
 /** Sends at least {@link WARM_WRITES} writes, each as soon as its connection is free. */
 export async function warmUp(system: Protocol, at: readonly string[], connections: number): Promise<void> {
-  for (let writes = 0; writes < WARM_WRITES; ) {
+  for (let writes = 0; writes < WARM_WRITES;) {
     const { length } = await runLoad(system, at, { connections, seconds: 4 })
     if (length === 0) throw new Error(`${system} acknowledged no write during its warm-up`)
     writes += length

@@ -54,7 +54,7 @@ const fixedTimeout: TimeoutPolicy = async ({ timeoutMs }, finished) => {
 /** Timeout policy for long requests: waits as long as the replica responds to liveness probes. */
 export const whileAlive: TimeoutPolicy = async (target, finished) => {
   const shortly: TimeoutPolicy = (target, responded) => fixedTimeout(target, AbortSignal.any([finished, responded]))
-  for (let failed = 0; ; ) {
+  for (let failed = 0; ;) {
     await pause(PROBE_INTERVAL_MS, undefined, { signal: finished })
     const why = await ask(target, 'GET', '/livez', undefined, shortly).then(
       // Any other status shows that the replica is reachable. A busy replica refuses the probe, but is alive.

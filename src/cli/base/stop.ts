@@ -90,7 +90,7 @@ export class Shutdown {
 
   /** Closes the IPC channel to the parent, so that it does not keep the process alive. */
   static detachFromParent(): void {
-    if (process.connected) process.disconnect()
+    if (process.connected) process.disconnect?.()
   }
 
   fail(error: Error): void {

@@ -75,7 +75,7 @@ export class RespConnection {
 
   private constructor(socket: Socket) {
     this.#socket = socket
-    socket.on('data', (chunk) => this.#onData(chunk))
+    socket.on('data', (chunk: Buffer) => this.#onData(chunk))
     socket.on('close', () => this.#end(new Error('connection closed')))
     // While a reply is owed, a write would restart the silence timeout, or fall between `MULTI` and `EXEC`.
     const pings = setInterval(() => {

@@ -16,23 +16,16 @@ const SMALL_HEAP_BYTES = 128 << 20
 const KEEP_BYTECODE = '--no-flush-bytecode'
 
 /**
- * V8 runs a minor GC when the new arrays reach four times this size: 32 MiB, as in Node.js 20 and 22. In Node.js 24 the
- * default is 128 MiB, so the major GC that follows every 64 MiB of external growth comes first, and is all that frees
- * them. Once V8 is running, the flag no longer affects the size of the young generation. Node.js 26 does not have it.
- */
-const EARLY_MINOR_GC = '--scavenger-max-new-space-capacity-mb=8'
-
-/**
  * The memory reducer collects the heap of an idle process, and discards optimized code. Its own flag has an effect only
- * on the command line, and Node.js 20 does not have this one. This is a startup setting: it applies only before the
- * reducer's first timer, and must never change afterwards.
+ * on the command line. This one is a startup setting: it applies only before the reducer's first timer, and
+ * must never change afterwards.
  */
 const NO_REDUCER = '--memory-reducer-gc-count=0'
 const STARTUP_MS = 7000
 
 /**
  * V8 doubles the two semi-spaces of the young generation under load, and keeps their pages without the memory reducer.
- * This limit is the default of Node.js 20 and 22. A smaller one raises the tail latency.
+ * A smaller limit than this raises the tail latency.
  */
 const MAX_SEMI_SPACE_BYTES = 16 << 20
 
@@ -40,7 +33,7 @@ const MAX_SEMI_SPACE_BYTES = 16 << 20
 const FREED_BYTES = 64 << 20
 
 /** V8's flags are not a stable interface, so other versions of Node.js keep their defaults. */
-const TESTED_MAJORS = [20, 22, 24, 26]
+const TESTED_MAJOR = 26
 
 /** How often the heap size is checked. */
 const CHECK_INTERVAL_MS = 10_000
@@ -52,14 +45,12 @@ const CHECK_INTERVAL_MS = 10_000
  * @param dataBytes returns the memory that the data takes
  */
 export function tuneV8(dataBytes: () => number, checkIntervalMs = CHECK_INTERVAL_MS): void {
-  if (!TESTED_MAJORS.includes(NODE_MAJOR)) return
+  if (NODE_MAJOR !== TESTED_MAJOR) return
   setDefault(KEEP_BYTECODE)
-  if (NODE_MAJOR > 20 && performance.now() < STARTUP_MS && !isGiven('memory-reducer')) setDefault(NO_REDUCER)
-  if (NODE_MAJOR === 24) setDefault(EARLY_MINOR_GC)
-  if (NODE_MAJOR >= 24 && !isGiven('semi-space') && !isGiven('new-space-capacity')) limitYoungGeneration()
+  if (performance.now() < STARTUP_MS && !isGiven('memory-reducer')) setDefault(NO_REDUCER)
+  if (!isGiven('semi-space') && !isGiven('new-space-capacity')) limitYoungGeneration()
   // The first detached buffer discards all code that uses typed arrays. The engine detaches one whenever it grows.
-  const detached = new ArrayBuffer(1)
-  structuredClone(detached, { transfer: [detached] })
+  new ArrayBuffer(1).transfer()
   let peakBytes = 0
   const check = () => {
     setDefault(`--heap-growing-percent=${growth(getHeapStatistics().used_heap_size)}`)

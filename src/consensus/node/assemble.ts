@@ -24,7 +24,7 @@ import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-ch
 import { closeDisk, type Disk } from './disk.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
 import { asMember, firstOf } from './identity/bootstrap-guard.ts'
-import { RUNTIME } from './identity/runtimes.ts'
+import { assertRuntime, RUNTIME } from './identity/runtimes.ts'
 import {
   assertOptionNames,
   assertSecretIfExposed,
@@ -57,6 +57,7 @@ export interface ReplicaParts {
 
 /** Opens what a replica needs and passes it to `construct`. Closes the directory and the machine if anything throws. */
 export async function assemble<Made>(options: ReplicaOptions, construct: (parts: ReplicaParts) => Made): Promise<Made> {
+  assertRuntime()
   assertOptionNames(options)
   const machine = claim(options.machine)
   try {

@@ -5,6 +5,7 @@ import {
   isSameClusterVersion,
   MIN_CLUSTER_VERSION,
 } from '../../core/protocol/cluster-version.ts'
+import type { NoticeId } from '../../core/protocol/messages.ts'
 import { VERSION } from '../base/version.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import { type Metrics, statusOf } from '../metrics/metrics.ts'
@@ -23,7 +24,6 @@ import type {
   Instances,
   LossListener,
   Members,
-  NoticeId,
   QuickStatus,
   ReadMode,
   Requester,

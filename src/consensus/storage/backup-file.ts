@@ -245,7 +245,7 @@ class Scan {
   async #take(size: number, hashed = true): Promise<Uint8Array> {
     if (this.#at + size > this.size) throw this.#cutShort()
     const bytes = new Uint8Array(size)
-    for (let done = 0; done < size; ) {
+    for (let done = 0; done < size;) {
       const { bytesRead } = await this.#handle.read(bytes, done, size - done, this.#at + done)
       if (bytesRead === 0) throw this.#cutShort()
       done += bytesRead

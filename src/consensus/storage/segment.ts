@@ -289,7 +289,7 @@ export class Segment implements SegmentHeader {
     const free = Buffer.alloc(Math.min(FILL_BYTES, this.bytes), this.pattern.bytes)
     const handle = await open(path, 'w', 0o600)
     try {
-      for (let at = 0; at < this.bytes; ) {
+      for (let at = 0; at < this.bytes;) {
         const length = Math.min(
           at + FOLIO_BYTES < dueBytes() ? FILL_BYTES - (at % FILL_BYTES) : FOLIO_BYTES,
           this.bytes - at,
@@ -347,7 +347,7 @@ export class Segment implements SegmentHeader {
 }
 
 async function writeAll(handle: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const { bytesWritten } = await handle.write(bytes, at, bytes.length - at, position + at)
     if (bytesWritten === 0) throw cutShort(at, bytes.length)
     at += bytesWritten

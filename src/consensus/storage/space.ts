@@ -104,7 +104,7 @@ const FUSE_BLOCK_BYTES = 4096
 /**
  * Interprets the result of `statfs`. Network and FUSE file systems may return zeros or nonsense.
  *
- * Blocks are counted in units of `frsize`, which Node 20 and 22 do not report. `bsize` is the same, except on FUSE,
+ * Blocks are counted in units of `frsize`, which not every runtime reports. `bsize` is the same, except on FUSE,
  * where it can be a transfer size of 1 MiB. If the blocks there are really larger than 4 KiB, the sizes are too low.
  */
 export function sizesOf({ type, blocks, bavail, bsize, frsize }: StatsFs & { readonly frsize?: number }): Sizes {

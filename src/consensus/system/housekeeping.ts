@@ -12,7 +12,7 @@ let timer: NodeJS.Timeout | undefined
  */
 export function repeat(ms: number, action: () => void): () => void {
   if (ms <= 0 || ms % HOUSEKEEPING_MS !== 0) {
-    // A deadline may have passed already, and Node.js 24 prints a warning for a negative delay.
+    // A deadline may have passed already, and Node.js prints a warning for a negative delay.
     const own = setInterval(action, Math.max(ms, 0))
     return () => clearInterval(own)
   }

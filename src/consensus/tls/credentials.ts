@@ -2,7 +2,7 @@ import type { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { type Stats, statSync } from 'node:fs'
 import { stat } from 'node:fs/promises'
-import { Duplex, PassThrough } from 'node:stream'
+import { duplexPair } from 'node:stream'
 import { connect, createSecureContext, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
 import { EpaxosError } from '../../core/base/errors.ts'
 import { certificatesIn, isPem, readPem } from './certificate.ts'
@@ -227,11 +227,7 @@ interface Verification {
  * @param host the host that the certificate must be valid for
  */
 async function tryHandshake(options: SecureContextOptions, host: string): Promise<Verification> {
-  const [there, back] = [new PassThrough(), new PassThrough()]
-  const [near, far] = [
-    Duplex.from({ readable: back, writable: there }),
-    Duplex.from({ readable: there, writable: back }),
-  ]
+  const [near, far] = duplexPair()
   const server = createServer({ ...options, requestCert: true, rejectUnauthorized: false })
   const client = connect({ ...options, socket: near, host, checkServerIdentity, rejectUnauthorized: false })
   try {

@@ -248,7 +248,7 @@ class ClientPort {
 
   #createServer(): Server | TlsServer {
     const server = this.#newServer({
-      ...UPGRADES,
+      shouldUpgradeCallback: (request) => !isOfferWithBody(request),
       IncomingMessage: CountedRequest,
       highWaterMark: HIGH_WATER_MARK_BYTES,
       insecureHTTPParser: false,
@@ -393,16 +393,13 @@ function offersWebSocket({ headers }: IncomingMessage): boolean {
 }
 
 /**
- * Since Node 26, the body of an upgrade request is not handed over with the socket, so #decline cannot replay it. Node
+ * The body of an upgrade request is not handed over with the socket, so #decline cannot replay it. Node
  * declines such upgrades itself, and may then drop the data after the body. The response therefore closes the
  * connection, so that a client cannot mistake a later response for that of a dropped request.
  */
-const KEEPS_BODIES = Number(process.versions.node.split('.')[0]) >= 26
-const UPGRADES = KEEPS_BODIES ? { shouldUpgradeCallback: (request: IncomingMessage) => !isOfferWithBody(request) } : {}
-
 function isOfferWithBody(request: IncomingMessage): boolean {
   const { upgrade, 'content-length': length, 'transfer-encoding': coding } = request.headers
-  if (!KEEPS_BODIES || upgrade === undefined || offersWebSocket(request)) return false
+  if (upgrade === undefined || offersWebSocket(request)) return false
   return coding !== undefined || Number(length ?? 0) > 0
 }
 

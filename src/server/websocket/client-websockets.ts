@@ -292,7 +292,7 @@ export class ClientWebSockets {
   #runQuanta(connection: ClientConnection, work: number, refusals: number): void {
     const { pending, account } = connection
     const { budget } = this.#replica
-    for (let [leftWork, leftRefusals] = [work, refusals]; pending.bytes > 0; ) {
+    for (let [leftWork, leftRefusals] = [work, refusals]; pending.bytes > 0;) {
       // A refusal is cheap only for a small message.
       account.flow.setDeadline(pending.firstBytes <= budget.smallBytes)
       const isLate = account.flow.isLate(pending.bytes)
@@ -581,7 +581,7 @@ export function fitIntoFrame(results: Uint8Array): Uint8Array {
   if (results.length <= MAX_RESULTS_BYTES) return results
   const writer = new ResultWriter()
   writer.beginGroup(MAX_LARGE_RESULTS_BYTES)
-  for (const reader = new ResultReader(results); reader.next(); ) writer.add(reader.status, reader.result)
+  for (const reader = new ResultReader(results); reader.next();) writer.add(reader.status, reader.result)
   writer.endGroup()
   return writer.take()
 }

@@ -10,26 +10,18 @@ const ON_HEAP_BYTES = 64
 const ARRAYS_PER_STEP = 256
 const BYTES_PER_STEP = 8 << 20
 
-/**
- * Frees the arrays in small steps. Afterwards they have length 0. An array may occur more than once.
- *
- * A buffer that is transferred to a closed port is detached, and its memory is freed before the call returns.
- * `ArrayBuffer.prototype.transfer` would do the same, but Node.js 20 lacks it.
- */
+/** Frees the arrays in small steps. Afterwards they have length 0. An array may occur more than once. */
 export function* freeArrays(arrays: Iterable<OwnedArray>): Iterable<void> {
-  const { port1: closed } = new MessageChannel()
-  closed.close()
-  const buffers = new Set<ArrayBuffer>()
+  let count = 0
   let bytes = 0
   for (const array of arrays) {
     if (array.byteLength <= ON_HEAP_BYTES) continue
-    buffers.add(array.buffer as ArrayBuffer)
     bytes += array.byteLength
-    if (buffers.size < ARRAYS_PER_STEP && bytes < BYTES_PER_STEP) continue
-    closed.postMessage(null, [...buffers])
-    buffers.clear()
+    const buffer = array.buffer as ArrayBuffer
+    buffer.transfer(0)
+    if (++count < ARRAYS_PER_STEP && bytes < BYTES_PER_STEP) continue
+    count = 0
     bytes = 0
     yield
   }
-  closed.postMessage(null, [...buffers])
 }

@@ -96,7 +96,7 @@ function hashOfElement(element: Uint8Array): number {
 
 /** Returns a view of the string with this index in a RESP reply of nested arrays; null if there is none. */
 function stringAt(reply: Uint8Array, index: number): Uint8Array | null {
-  for (let at = 0, left = index; at < reply.length; ) {
+  for (let at = 0, left = index; at < reply.length;) {
     const mark = reply[at]
     if ((mark !== BULK && mark !== ARRAY && mark !== SET) || reply[at + 1] === MINUS) return null
     const start = reply.indexOf(NEWLINE as number, at) + 1

@@ -1,8 +1,10 @@
-import type { NoticeId } from '../../consensus/node/base/requests.ts'
 import { readU32, readU64, writeU16, writeU32, writeU64 } from '../../core/base/bytes.ts'
+import type { NoticeId } from '../../core/protocol/messages.ts'
 import type { ItemRange } from './command-results.ts'
 import { Code, ITEM_HEADER_BYTES } from './commands.ts'
 import { allocate } from './data-command.ts'
+
+export type { NoticeId }
 
 export const CHANNEL_KINDS = ['channels', 'shardChannels'] as const
 export type ChannelKind = (typeof CHANNEL_KINDS)[number]

@@ -88,7 +88,7 @@ export function pageCommand(
 export function readPage(result: Uint8Array): { readonly entries: PageEntry[]; readonly more: boolean } {
   const bytes = payloadOf(result, 4)
   const entries: PageEntry[] = []
-  for (let at = 4; at < bytes.length; ) {
+  for (let at = 4; at < bytes.length;) {
     const keyStart = at + 8
     const valueStart = keyStart + readU32(bytes, at)
     const sizeAndType = readU32(bytes, keyStart - 4)
@@ -136,7 +136,7 @@ export function scanCommand(
 export function readScan(result: Uint8Array): { readonly cursor: number; readonly keys: Uint8Array[] } {
   const bytes = payloadOf(result, 4)
   const keys: Uint8Array[] = []
-  for (let at = 4; at < bytes.length; ) {
+  for (let at = 4; at < bytes.length;) {
     const start = at + 4
     at = start + readU32(bytes, at)
     if (start > bytes.length || at > bytes.length) throw malformed()

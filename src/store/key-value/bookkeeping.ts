@@ -176,7 +176,7 @@ export class StoreBookkeeping implements Bookkeeping {
     const tables = this.#tables
     const restores = new Map(Array.from(tables, ([code, table]) => [code, table.beginRestore(null)]))
     function* steps(): Iterable<unknown> {
-      for (const source = new ChunkReader(chunks); !source.hasEnded; ) {
+      for (const source = new ChunkReader(chunks); !source.hasEnded;) {
         const code = source.u8()
         const restore = tables.get(code)?.beginRestore(source)
         if (restore === undefined) throw new EpaxosError(ErrorCode.corrupt, `corrupt snapshot: unknown table ${code}`)

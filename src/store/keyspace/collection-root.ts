@@ -180,7 +180,7 @@ function writeInlineTree(tree: BTree | undefined, bytes: Uint8Array, at: number)
   writeU32(bytes, at + 3, lo)
   writeU32(bytes, at + 7, hi)
   let end = at + TREE_HEADER_BYTES
-  for (let rank = 0; rank < count; ) {
+  for (let rank = 0; rank < count;) {
     const leaf = tree.seek(rank)
     end = leaf.pack(0, leaf.count, tree.isKeyed, bytes, end)
     rank += leaf.count

@@ -75,7 +75,7 @@ function* writeTree(isKeyed: boolean, index: number, leaves: Leaves, out: ChunkW
   }
   let size = 0
   for (let leaf: Leaf | null = leaves.next(); leaf !== null; leaf = leaves.next()) {
-    for (let from = 0; from < leaf.count; ) {
+    for (let from = 0; from < leaf.count;) {
       const to = from + countFitting(leaf, from, PIECE_BYTES - size, isKeyed)
       size = leaf.pack(from, to, isKeyed, piece, size)
       from = to
@@ -140,7 +140,7 @@ export class CollectionReader {
 /** Reads the trees of a small collection, and computes their sums. Returns null if they are malformed. */
 function checkedInlineTrees(bytes: Uint8Array, start: number, end: number): Trees | null {
   const isKeyed = bytes[start] !== LIST
-  for (let at = extraEnd(bytes, start); at < end; ) {
+  for (let at = extraEnd(bytes, start); at < end;) {
     let count = bytes[at] as number
     if (count === 0) {
       at++

@@ -100,7 +100,7 @@ export class CollectionStorage {
 
   /** Yields the hashes with a field that is due at `timeMs`. The keyspace may change between two steps. */
   *due(timeMs: number): Iterable<FieldTimer> {
-    for (let timer = this.#timerAt(0); timer !== null && timer.expiresAt <= timeMs; ) {
+    for (let timer = this.#timerAt(0); timer !== null && timer.expiresAt <= timeMs;) {
       yield timer
       this.#seek(entryFor(timer.expiresAt, timer.key))
       timer = this.#timerAt(cursor.rank + (cursor.isFound ? 1 : 0))

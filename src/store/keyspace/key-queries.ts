@@ -172,7 +172,7 @@ const KEY_WORK = 400
 export function visitKeys(keyspace: Keyspace, cursor: number, count: number, visit: (record: number) => void): number {
   meter.spend(STEP_WORK)
   let visited = 0
-  for (let from = cursor; from < POSITIONS; ) {
+  for (let from = cursor; from < POSITIONS;) {
     let found: number[] = []
     from = keyspace.index.collect(from, found)
     // Flushed records differ between replicas, and cannot be charged. They are freed, so a loop passes them only once.

@@ -72,7 +72,7 @@ export class PagedString {
   /** Writes bytes at an offset. They must end within {@link length}. */
   set(bytes: Uint8Array, offset: number): void {
     const { elements } = this.#collection
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const within = (offset + done) % PAGE_BYTES
       const count = Math.min(PAGE_BYTES - within, bytes.length - done)
       const key = keyAt(offset + done)

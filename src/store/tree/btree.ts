@@ -131,7 +131,7 @@ export class BTree {
       if (2 * rest < node.count) for (; rest >= (counts[child] as number); child++) rest -= counts[child] as number
       else {
         child = counts.length - 1
-        for (rest -= node.count - (counts[child] as number); rest < 0; ) rest += counts[--child] as number
+        for (rest -= node.count - (counts[child] as number); rest < 0;) rest += counts[--child] as number
       }
       path[depth] = child
       node = node.children[child] as Node
@@ -265,7 +265,7 @@ export class BTree {
 
   /** Appends the entries that are packed in `bytes[start, end)`, in full leaves. */
   appendPacked(bytes: Uint8Array, start: number, end: number): void {
-    for (let first = start; first < end; ) {
+    for (let first = start; first < end;) {
       let last = afterEntry(bytes, first, this.isKeyed)
       let count = 1
       for (; last < end && count < MAX_LEAF_ENTRIES; count++) {

@@ -278,7 +278,7 @@ export class Tree {
     if (!nodes.isKeyed && from > 0 && to < root.count) this.#chargeRehashing(singles)
     meter.spend(UNLINK_WORK * (to - from))
     const { size } = root
-    for (let left = to - from; left > 0; ) {
+    for (let left = to - from; left > 0;) {
       const leaf = nodes.seek(from === 0 ? 0 : from + left - 1)
       const first = cursor.rank - cursor.index
       if (first < from || first + leaf.count > from + left) {

@@ -4,8 +4,7 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
 /** Makes any number of machines: a function that returns a new one (or a factory), or a factory itself. */
 export type MachineSource<Machine extends StateMachine = StateMachine> =
-  | (() => Machine | MachineFactory<Machine>)
-  | MachineFactory<Machine>
+  (() => Machine | MachineFactory<Machine>) | MachineFactory<Machine>
 
 /**
  * Returns a function that returns a value for the option `machine` of a replica. Both throw an `EpaxosError` with code

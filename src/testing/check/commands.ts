@@ -10,8 +10,7 @@ import { blaming, MachineCheckError, shown } from './violation.ts'
 
 /** The bytes of a command, as from `putCommand`; or a JSON call, `[name, ...arguments]`. */
 export type TestCommand<Machine = StateMachine> =
-  | Uint8Array
-  | { [Name in JsonName<Machine>]: readonly [Name, ...JsonArguments<Machine, Name>] }[JsonName<Machine>]
+  Uint8Array | { [Name in JsonName<Machine>]: readonly [Name, ...JsonArguments<Machine, Name>] }[JsonName<Machine>]
 
 export interface Command {
   readonly index: number

@@ -150,7 +150,7 @@ class Replica {
     const { site, engine } = this.#options
     if (engine.pending === 0) return 0
     const order = engine.execute().slice()
-    for (let i = 0; i < order.length; ) {
+    for (let i = 0; i < order.length;) {
       const end = i + 2 * (order[i] as number)
       for (i++; i < end; i += 2) {
         const [row, slot] = [order[i] as number, order[i + 1] as number]

@@ -82,7 +82,7 @@ export function bestSites(search: Search, count: number): number[][] {
   }
   for (let first = 0; first < length; first++) {
     let best = judged(Array.from({ length: replicas }, (_, i) => (first + i) % length))
-    for (let last = null as typeof best | null; last !== best; ) {
+    for (let last = null as typeof best | null; last !== best;) {
       last = best
       for (const moved of last.sites) {
         for (let to = 0; to < length; to++) {

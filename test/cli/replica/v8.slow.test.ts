@@ -43,33 +43,6 @@ test('an idle process frees the memory of a large deletion, but does not pause f
   assert.equal([stderr, stdout], ['', '20\n2\n'])
 })
 
-test('short-lived arrays are freed early by minor GCs, however much data there is', () => {
-  const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
-  const code = `
-    const { tuneV8 } = await import(${JSON.stringify(file)})
-    const { PerformanceObserver, constants } = await import('node:perf_hooks')
-    tuneV8(() => 0, 1)
-    const turn = () => new Promise((resolve) => setTimeout(resolve, 0))
-    globalThis.data = new Uint8Array(2 ** 29)
-    await turn()
-    gc()
-    await turn()
-    let minor = 0
-    new PerformanceObserver((list) => {
-      minor += list.getEntries().filter(({ detail }) => detail.kind === constants.NODE_PERFORMANCE_GC_MINOR).length
-    }).observe({ entryTypes: ['gc'] })
-    for (let i = 0; i < 2000; i++) {
-      Buffer.allocUnsafeSlow(500_000)
-      if (i % 10 === 0) await turn()
-    }
-    console.log(minor)`
-  const args = [...process.execArgv, '--expose-gc', '--input-type=module', '--eval', code]
-  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8', timeout: 60_000 })
-  assert.is(stderr, '')
-  // Of 1 GB, a minor GC frees 32 MiB at a time. Node.js 26 cannot be told to.
-  if (Number.parseInt(process.versions.node, 10) <= 24) assert.ok(Number(stdout) >= 15, `${stdout} minor GCs`)
-})
-
 test('the young generation grows to 32 MiB and no further, unless the operator has set its size', () => {
   const file = new URL('../../../src/cli/replica/v8.ts', import.meta.url).href
   const code = `

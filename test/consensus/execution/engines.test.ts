@@ -37,7 +37,7 @@ function randomLog(random: Random, machine: StateMachine): { log: Instance[]; re
   const { groups, requests } = randomGroups(random)
   const proposals: Omit<Instance, 'deps'>[] = []
   const slots = new Array(ROWS).fill(0)
-  for (const queue = [...groups]; queue.length > 0; ) {
+  for (const queue = [...groups]; queue.length > 0;) {
     const taken = queue.splice(0, 1 + random.below(3))
     const row = random.below(ROWS)
     const noop = random.chance(0.1)

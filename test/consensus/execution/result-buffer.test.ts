@@ -8,7 +8,7 @@ const test = suite('result buffer')
 
 /** Writes pieces that make `bytes` together. */
 function write(buffer: ResultBuffer, bytes: Uint8Array, random: Random): void {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const size = Math.min(bytes.length - at, 1 + random.below(9))
     if (size === 1) buffer.u8(bytes[at] as number)
     else if (size === 4) buffer.u32(new DataView(bytes.buffer, bytes.byteOffset + at).getUint32(0, true))

@@ -148,7 +148,7 @@ export async function withPausableCluster(
     })
   })
   const wait = async (ms: number) => {
-    for (const end = time.now + ms; time.now < end; ) {
+    for (const end = time.now + ms; time.now < end;) {
       await new Promise((resolve) => setImmediate(resolve))
       await time.run(Math.min(end, time.now + HOP_MS))
     }

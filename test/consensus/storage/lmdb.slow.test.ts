@@ -67,7 +67,7 @@ lmdb('the snapshot of a killed reader does not pin disk space', () =>
     const journal = await LmdbJournal.open(directory)
     const watch = watchDurable(journal)
     const write = async (ms: number) => {
-      for (const end = performance.now() + ms; performance.now() < end; ) {
+      for (const end = performance.now() + ms; performance.now() < end;) {
         for (let i = 0; i < 10; i++) journal.append(new Uint8Array(100_000))
         await watch.reached(journal.last)
         journal.trim(journal.last)

@@ -406,7 +406,7 @@ test('a dial whose request arrives in two packets comes up, at the second try at
       far.once('error', () => near.destroy())
       far.pipe(near)
       if (++dials > 1) return void near.pipe(far)
-      near.once('data', (bytes) => {
+      near.once('data', (bytes: Buffer) => {
         far.write(bytes.subarray(0, 10))
         setTimeout(() => {
           far.write(bytes.subarray(10))

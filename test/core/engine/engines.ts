@@ -20,7 +20,7 @@ export const barrier: Footprint = Uint32Array.of(EVERYTHING)
 export function executed(engine: Engine): string[] {
   const order = engine.execute()
   const found: string[] = []
-  for (let at = 0; at < order.length; ) {
+  for (let at = 0; at < order.length;) {
     const size = order[at++] as number
     const members: string[] = []
     for (let i = 0; i < size; i++, at += 2) members.push(`${order[at]}.${order[at + 1]}`)

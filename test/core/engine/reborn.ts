@@ -56,7 +56,7 @@ export class Reborn implements Engine {
 
   execute(): Float64Array {
     const order = this.#engine.execute()
-    for (let at = 0; at < order.length; ) {
+    for (let at = 0; at < order.length;) {
       const size = order[at++] as number
       for (let i = 0; i < size; i++, at += 2) this.#know(order[at] as number, order[at + 1] as number).executed = true
     }

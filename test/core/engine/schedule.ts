@@ -177,7 +177,7 @@ export class Schedule {
 
   #execute(): void {
     const order = this.#engine.execute()
-    for (let at = 0; at < order.length; ) {
+    for (let at = 0; at < order.length;) {
       const size = order[at++] as number
       if (size > 1) this.inComponents += size
       for (let i = 0; i < size; i++, at += 2) {

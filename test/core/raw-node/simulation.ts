@@ -66,7 +66,7 @@ export async function simulate(seed: number, { breach, onHosts }: Options = {}):
   faults.heal()
   settle(cluster, healMs)
   // A command without keys follows all others. After the second round, no command of a crashed member is still open.
-  for (let round = 0; round < 2; ) {
+  for (let round = 0; round < 2;) {
     const { failures } = clients
     for (const host of hosts) clients.call(host, 'everything')
     settle(cluster, healMs)

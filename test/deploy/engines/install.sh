@@ -18,7 +18,7 @@ conda() { micromamba create -y -q -p "$PWD/$1" -c conda-forge "${@:2}"; }
 debian root docker.io docker-cli docker-buildx docker-compose containerd runc containernetworking-plugins \
   iptables nftables conntrack iproute2 procps curl openssl python3 tini mount systemd systemd-container dbus
 conda root/opt/kubernetes kubernetes-{server,node,client}=1.34 kubernetes-helm etcd
-conda root/opt/node nodejs=24
+conda root/opt/node nodejs=26
 
 debian base passwd
 cp -a root/opt/node/{bin,lib,include,share} base/usr/local/

@@ -21,7 +21,7 @@ await tour({
   incrementInPipeline: (counters) => increment(counters, false),
   async scan(match) {
     const found = []
-    for (let cursor = new ClusterScanCursor(); !cursor.isFinished(); ) {
+    for (let cursor = new ClusterScanCursor(); !cursor.isFinished();) {
       const [next, keys] = await redis.scan(cursor, { match })
       found.push(...keys)
       cursor = next

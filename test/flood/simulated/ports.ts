@@ -80,7 +80,7 @@ function redisReader(onReply: OnReply): (bytes: Uint8Array) => void {
     line = skipped > 0 ? '+' : ''
   }
   return (bytes) => {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const step = Math.min(skipped, bytes.length - at)
       skipped -= step
       at += Math.max(step, 1)

@@ -4,9 +4,10 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { runCli } from '../../support/cli.ts'
-import { NODES } from '../../support/nodes.ts'
+import { OLDER_NODE } from '../../support/nodes.ts'
 import { programLine } from '../../support/program.ts'
 import { freshSeed, Random } from '../../support/random.ts'
+import { isAvailable } from '../../support/requirements.ts'
 import { rejects } from '../../support/throws.ts'
 import { volume } from '../../support/volumes.ts'
 import { LiveCluster } from '../cluster.ts'
@@ -22,9 +23,13 @@ const CENTS = 10_000
 test('replicas are killed and get a new release, on several versions of Node, and end with equal states', async () => {
   const seed = freshSeed()
   const random = new Random(seed)
-  const replicas = Math.max(3, NODES.length)
+  const replicas = 3
   const releases = new Array(replicas).fill(1)
-  const program = (id: number) => [NODES[id] ?? process.execPath, ...PROGRAM, `${releases[id]}`]
+  const program = (id: number) => [
+    id === 0 && isAvailable('an older Node') ? OLDER_NODE : process.execPath,
+    ...PROGRAM,
+    `${releases[id]}`,
+  ]
   await LiveCluster.use({ replicas, program }, async (cluster) => {
     const clients = await Promise.all(cluster.ids.map((id) => connect<(typeof RELEASES)[1]>(cluster.urls(id))))
     const [client] = clients as [(typeof clients)[number]]

@@ -63,7 +63,7 @@ test('two pauses of 1.7 s close no connection, and fail no request', () =>
     const clients = await Promise.all([0, 0, 0].map((id) => connected(cluster, id)))
     let isRunning = true
     const count = async (client: Client, key: number) => {
-      for (let n = 1; isRunning; ) {
+      for (let n = 1; isRunning;) {
         client.write(`incr n${key}\r\n`)
         await until('a reply', async () => client.received !== '' || client.isClosed)
         const reply = client.take()

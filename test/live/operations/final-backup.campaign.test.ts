@@ -92,7 +92,7 @@ async function withWriters(cluster: LiveCluster, body: (writers: readonly Writer
 
 async function keysAt(url: string): Promise<Set<string>> {
   const keys = new Set<string>()
-  for (let next: string | null = ''; next !== null; ) {
+  for (let next: string | null = ''; next !== null;) {
     const page = (await (await fetch(`${url}/keys${next}`)).json()) as { keys: { key: string }[]; next: string | null }
     for (const { key } of page.keys) keys.add(key)
     next = page.next

@@ -4,7 +4,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { runCli } from '../../support/cli.ts'
-import { NODES } from '../../support/nodes.ts'
+import { NODES, OLDER_NODE } from '../../support/nodes.ts'
 import { requiring } from '../../support/requirements.ts'
 import { until } from '../../support/until.ts'
 import { reduced, volume } from '../../support/volumes.ts'
@@ -16,11 +16,8 @@ const test = suite('live cluster, versions of Node')
 const INCREMENTS = reduced(1500, 400)
 
 const title = 'replicas on several versions of Node end with equal state, one of them after kill -9'
-requiring(test, 'three versions of Node')(title, () =>
-  // The first one runs its first choice, which is uWebSockets.js if its binary loads.
-  LiveCluster.use({ replicas: NODES.length, nodes: NODES, servers: [undefined, 'node', 'node'] }, async (cluster) => {
-    const statuses = await Promise.all(cluster.ids.map((id) => cluster.status(id)))
-    console.log(NODES.map((node, id) => `Node ${versionOf(node)} with ${statuses[id]?.server}`).join(', '))
+requiring(test, 'an older Node')(title, () =>
+  LiveCluster.use({ nodes: [OLDER_NODE, ...NODES] }, async (cluster) => {
     const clients = await Promise.all(cluster.ids.map((id) => connect(cluster.urls(id))))
     const last = cluster.ids.length - 1
     const loads = clients.map((client) =>
@@ -50,8 +47,8 @@ requiring(test, 'three versions of Node')(title, () =>
   }),
 )
 
-requiring(test, 'three versions of Node')('the status warns until all members run one major version of Node', () => {
-  const [older, newer] = [NODES[0], NODES[2]] as [string, string]
+requiring(test, 'an older Node')('the status warns until all members run one major version of Node', () => {
+  const [older, newer] = NODES as [string, string]
   const [from, to] = [older, newer].map((node) => Number.parseInt(versionOf(node).slice(1), 10))
   const nodes = [newer, newer, older]
   return LiveCluster.use({ nodes }, async (cluster) => {

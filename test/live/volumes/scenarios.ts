@@ -258,7 +258,7 @@ export async function isRescued(cluster: SmallCluster): Promise<void> {
     return logs.some((log) => /disk space for a checkpoint/.test(log)) && logs.every((log) => OUT_OF_SPACE.test(log))
   }
   // Each key has its own deadline, because a busy machine takes minutes to fill the volumes.
-  for (let isWritten = true; isWritten; ) {
+  for (let isWritten = true; isWritten;) {
     await until(`key ${cluster.keys} is written, or no checkpoint fits`, async () => {
       isWritten = await writeAtAnyMember()
       return isWritten || isStuck()

@@ -157,7 +157,7 @@ test('up to 16 viewers are served, and one that leaves frees its slot', async ()
   const refused = await ask(replicas.url(1), 'GET', '/events', '', HEADERS)
   assert.equal([refused.status, codeOf(refused)], [429, 'busy'])
   viewers.pop()!.close()
-  for (let status = 429; status === 429; ) {
+  for (let status = 429; status === 429;) {
     const viewer = await Viewer.open(replicas.url(1)).catch(() => null)
     if (viewer !== null) {
       viewers.push(viewer)

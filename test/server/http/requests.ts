@@ -117,11 +117,10 @@ const illegal: readonly (readonly [string, string, number])[] = [
 const refused = illegal.map(([title, text, status]) => [title, text, [status]] as const)
 
 const offer = put(['Content-Length: 3', 'Connection: Upgrade', 'Upgrade: h2c'], 'abc')
-/** Node 26 may drop what follows this upgrade request, so its response closes the connection. */
-const endsWithOffer = Number(process.versions.node.split('.')[0]) >= 26
 
 export const REQUESTS: readonly RequestCase[] = [
-  caseOf(['the offer of HTTP/2 with a body', offer + get([HOST]), endsWithOffer ? [204] : [204, 200]], endsWithOffer),
+  // Node may drop what follows this upgrade request, so its response closes the connection.
+  caseOf(['the offer of HTTP/2 with a body', offer + get([HOST]), [204]], true),
   ...legal.map((one) => caseOf(one, false)),
   ...lastOnes.map((one) => caseOf(one, true)),
   ...refused.map((one) => caseOf(one, true)),

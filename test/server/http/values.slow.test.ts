@@ -299,7 +299,7 @@ test('a read with a token from the future ends with the request timeout', async 
 test('a stale read reports its maximum age', async () => {
   await ask(url(0), 'PUT', '/kv/age', 'x')
   let age = 'unknown'
-  for (const end = performance.now() + HANG_MS; performance.now() < end && !(Number(age) < 1000); ) {
+  for (const end = performance.now() + HANG_MS; performance.now() < end && !(Number(age) < 1000);) {
     age = (await ask(url(1), 'GET', '/kv/age?consistency=stale')).headers['epaxos-age-ms'] as string
   }
   assert.match(age, /^\d{1,3}$/)

@@ -70,7 +70,7 @@ export class RealRedis {
     this.#received = ''
     this.#socket.write(Buffer.concat(parts))
     const replies: string[] = []
-    for (let at = 0; replies.length < commands.length; ) {
+    for (let at = 0; replies.length < commands.length;) {
       const end = endOf(this.#received, at)
       if (end <= this.#received.length) {
         replies.push(this.#received.slice(at, end))

@@ -21,15 +21,7 @@ import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
 
 export type ScenarioName =
-  | 'streams'
-  | 'writes'
-  | 'reads'
-  | 'atomic'
-  | 'transactions'
-  | 'queues'
-  | 'leases'
-  | 'local'
-  | 'messages'
+  'streams' | 'writes' | 'reads' | 'atomic' | 'transactions' | 'queues' | 'leases' | 'local' | 'messages'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */

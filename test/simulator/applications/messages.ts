@@ -12,7 +12,8 @@ const DELIVERED_MS = 60_000
 const POLL_MS = 100
 
 /** It uses the count of receivers, so that its first attempt is often rolled back. */
-const NUMBERING = `return redis.call('publish', '${CHANNEL}', ARGV[1] .. ' ' .. KEYS[1] .. ' ' .. redis.call('incr', KEYS[1]))`
+const NUMBERING = `local number = redis.call('incr', KEYS[1])
+  return redis.call('publish', '${CHANNEL}', ARGV[1] .. ' ' .. KEYS[1] .. ' ' .. number)`
 
 /** The ways to publish the message with this name. The reply to the last command acknowledges it. */
 const WAYS: readonly ((name: string, key: string) => RedisCommand[])[] = [

@@ -29,7 +29,7 @@ export function drawPipelines(random: Random, isRedis: boolean): Pipeline[] {
   // Reads take another path unless a write is in flight, so they are dealt a second time, among themselves.
   const reads = those((call) => !isApart(call) && TABLE.named(call.name)?.data?.isWrite === false)
   for (const cards of [those((call) => !isApart(call)), reads]) {
-    for (const deck = shuffled(random, cards); deck.length > 0; ) {
+    for (const deck = shuffled(random, cards); deck.length > 0;) {
       const mix = [...deck.splice(0, 1 + random.below(MAX_MIX)), ...strings.filter(() => random.chance(0.4))]
       pipelines.push(drawPipeline(random, mix, mix, MAX_CALLS))
     }

@@ -114,7 +114,7 @@ function arbitraryOrder(): NonNullable<Sabotage['engine']> {
 
 function backwards(order: Float64Array): Float64Array {
   const result: number[] = []
-  for (let at = 0; at < order.length; ) {
+  for (let at = 0; at < order.length;) {
     const members = order[at] as number
     result.push(members)
     for (let i = members - 1; i >= 0; i--) result.push(order[at + 1 + 2 * i] as number, order[at + 2 + 2 * i] as number)

@@ -199,7 +199,7 @@ function partsOf(sealed: Uint8Array): Uint8Array[] {
   const { epoch, content: bytes } = unsealed(sealed) as Unsealed
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const parts: Uint8Array[] = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = at + 4 + view.getUint32(at, true)
     parts.push(...sealedFrames([bytes.subarray(at, end)], epoch))
     at = end

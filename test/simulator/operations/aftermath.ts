@@ -96,7 +96,7 @@ export class Aftermath {
     if (away.length > 0 && down.length > 0) counters.add('changes that some miss before others crash')
     const { responses } = record
     this.#client.useFullTimeout()
-    for (const endMs = world.time.now + RESPONSE_MS; world.time.now < endMs; ) {
+    for (const endMs = world.time.now + RESPONSE_MS; world.time.now < endMs;) {
       for (const { id, ready } of world.replicas) if (ready) this.#client.sendAny(id)
       if (await world.until(() => record.responses > responses, TRY_MS)) return
       if (world.failure !== null) return

@@ -93,7 +93,7 @@ export class Upgrades {
     const world = this.#world
     if (world.options.upgrades === undefined || world.failure !== null) return
     this.#upgradeAll()
-    for (const endMs = world.time.now + UPGRADE_MS; world.time.now < endMs; ) {
+    for (const endMs = world.time.now + UPGRADE_MS; world.time.now < endMs;) {
       await world.until(() => world.isAtRest(), UPGRADE_MS)
       const [asked] = world.members.filter(({ ready }) => ready)
       let code: string | null | undefined

@@ -1,5 +1,5 @@
 import 'reflect-metadata'
-import type { KeyPairKeyObjectResult } from 'node:crypto'
+import type { KeyObject } from 'node:crypto'
 import {
   PemConverter,
   PublicKey,
@@ -47,7 +47,10 @@ export class TestCa {
   }
 
   /** The certificate of a replica at this host, for a key of any kind. */
-  async signKey(name: string, { publicKey, privateKey }: KeyPairKeyObjectResult): Promise<TlsFiles> {
+  async signKey(
+    name: string,
+    { publicKey, privateKey }: Record<'publicKey' | 'privateKey', KeyObject>,
+  ): Promise<TlsFiles> {
     const cert = await this.#certificate({
       ...validFor(50),
       publicKey: new PublicKey(publicKey.export({ type: 'spki', format: 'der' })),

@@ -292,7 +292,7 @@ export class TestReplica {
   /** Returns whether anything has executed. */
   #execute(): boolean {
     const order = this.engine.execute().slice()
-    for (let i = 0; i < order.length; ) {
+    for (let i = 0; i < order.length;) {
       const size = order[i++] as number
       if (size > 1) this.cluster.components++
       for (let k = 0; k < size; k++) {

@@ -15,7 +15,7 @@ export function readBackup(backup: Backup): { readonly header: CheckpointHeader;
   const bytes = Buffer.concat([...backup.pieces])
   backup.close()
   const chunks: Uint8Array[] = []
-  for (let at = MAGIC.length; at < bytes.length - DIGEST_BYTES; ) {
+  for (let at = MAGIC.length; at < bytes.length - DIGEST_BYTES;) {
     const size = readU32(bytes, at + 1)
     const record = bytes.subarray(at + FRAME_HEADER_BYTES, at + FRAME_HEADER_BYTES + size)
     if (bytes[at] === FrameKind.chunk) chunks.push(decodeChunk(record, BACKUP_NUMBER, chunks.length) as Uint8Array)

@@ -70,7 +70,7 @@ const STATUS_NAMES = Object.keys(Status)
 /** Returns the statuses in the results of a group, separated by spaces. `exceeded` is followed by its resource. */
 export function statusesOf(results: Uint8Array): string {
   const names: string[] = []
-  for (const reader = new ResultReader(results); reader.next(); ) {
+  for (const reader = new ResultReader(results); reader.next();) {
     const { status, result } = reader
     names.push(status === Status.exceeded ? `exceeded:${RESOURCES[result[0] as number]}` : `${STATUS_NAMES[status]}`)
   }

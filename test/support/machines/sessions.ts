@@ -18,7 +18,7 @@ export function restore(registry: SessionRegistry, chunks: Iterable<Uint8Array>)
  */
 export function partsOf(snapshot: Buffer): string[] {
   const parts: string[] = []
-  for (let at = 0; at < snapshot.length; ) {
+  for (let at = 0; at < snapshot.length;) {
     const start = at
     if (start === 0) at = 41 + 8 * (snapshot[40] as number)
     else at = endOf(snapshot, start)

@@ -30,7 +30,7 @@ browserTest('asks for the secret, shows the cluster, and explains an instance', 
       await replicas.replica(1).put(KEY, 'x')
       const story = page.locator('#story')
       // The arrow key selects an instance only after the canvas has drawn one, which no locator can observe.
-      for (const end = performance.now() + HANG_MS; (await story.innerText()) === ''; ) {
+      for (const end = performance.now() + HANG_MS; (await story.innerText()) === '';) {
         assert.ok(performance.now() < end, 'the graph has no instance to select')
         await page.locator('#graph').press('ArrowLeft', { delay: 50 })
       }

@@ -18,7 +18,7 @@ export const realClock: Clock = {
   idle: () => (performance as { nodeTiming?: { idleTime: number } }).nodeTiming?.idleTime ?? 0,
   soon: setImmediate,
   after: (ms, action) => {
-    // A deadline may have passed already, and Node.js 24 prints a warning for a negative delay.
+    // A deadline may have passed already, and Node.js prints a warning for a negative delay.
     setTimeout(action, Math.max(ms, 0))
   },
   every: repeat,

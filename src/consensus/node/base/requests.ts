@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode, type Outcome } from '../../../core/base/errors.ts'
 import type { InstanceId } from '../../../core/engine/engine.ts'
 import type { ClusterVersion } from '../../../core/protocol/cluster-version.ts'
-import type { Notice } from '../../../core/protocol/messages.ts'
+import type { NoticeId } from '../../../core/protocol/messages.ts'
 import type { Consistency } from '../../codec/client-messages.ts'
 import type { StreamPlace } from '../../execution/allowance.ts'
 import type { StateMachine } from '../../execution/machine.ts'
@@ -171,9 +171,6 @@ export const MAX_LOCAL_AGE_MS = 2000
 export interface EpochInstance extends InstanceId {
   readonly epoch: number
 }
-
-/** A notice: the id of the member that has broadcast it, the start of that member's process, and its number there. */
-export type NoticeId = Pick<Notice, 'origin' | 'start' | 'number'>
 
 /** The contents of a backup file. */
 export interface Backup {

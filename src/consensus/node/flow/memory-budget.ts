@@ -420,7 +420,7 @@ export class MemoryBudget {
       // The others wait for the overdrawer, so it goes first.
       this.#grant([this.#overdrawer?.wanted ?? undefined])
       for (const queue of [this.#small, this.#large])
-        for (let left = queue.size; left > 0 && this.#grant(queue); ) left--
+        for (let left = queue.size; left > 0 && this.#grant(queue);) left--
       this.uploads.advance()
       if (this.#replies.size > 0) this.scheduler.first.add(this.#grantReply)
     })

@@ -1,7 +1,16 @@
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Membership } from '../../../core/protocol/membership.ts'
 
 /** The major version of Node that runs this process. Bun and Deno report the version that they emulate. */
 export const NODE_MAJOR = Number.parseInt(process.versions.node, 10)
+
+/** Older versions lack functions that a replica calls only when a command needs them, so it would fail much later. */
+const MIN_NODE_MAJOR = 22
+
+/** Throws an `EpaxosError` with code `configuration` on a version of Node that cannot run a replica. */
+export function assertRuntime(major = NODE_MAJOR): void {
+  if (major < MIN_NODE_MAJOR) throw new EpaxosError(ErrorCode.configuration, `epaxos needs Node 26, got Node ${major}`)
+}
 
 /** What the results of built-in functions depend on. `Math.cos` differs between x64 and arm64, for example. */
 export const RUNTIME = `Node ${NODE_MAJOR} for ${process.platform}-${process.arch}`

@@ -117,7 +117,7 @@ export class PutBacks {
 
   #nextBatch(session: Uint8Array, acknowledged: number): Batch {
     const commands: Uint8Array[] = []
-    for (let bytes = 0; bytes < MAX_BATCH_BYTES && commands.length < MAX_BATCH_COMMANDS; ) {
+    for (let bytes = 0; bytes < MAX_BATCH_BYTES && commands.length < MAX_BATCH_COMMANDS;) {
       const command = this.#stack.pop()
       if (command === undefined) break
       commands.push(command)

@@ -131,7 +131,7 @@ class KeysWalk {
 
   #unwritten(part: Uint8Array): Uint8Array[] {
     const keys: Uint8Array[] = []
-    for (let at = 0; at < part.length; ) {
+    for (let at = 0; at < part.length;) {
       const start = part.indexOf(0x0a, at) + 1
       const end = start + Number(latin1(part, at + 1, start - 2))
       if (!this.#written.has(latin1(part, start, end))) keys.push(part.subarray(start, end))

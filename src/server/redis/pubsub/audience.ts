@@ -43,13 +43,13 @@ function sizeOf(roles: Roles | null): number {
 
 /** Decodes concatenated subscriptions, up to the first that is malformed. */
 export function* readSubscriptions(bytes: Uint8Array): Iterable<Subscription> {
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const kind = KINDS[bytes[at] as number]
     const nameEnd = at + NAME_AT + readU16(bytes, at + 1)
     if (kind === undefined || !(nameEnd < bytes.length)) return
     const name = latin1(bytes, at + NAME_AT, nameEnd)
     const listeners: Listeners[] = []
-    for (at = nameEnd + 1; listeners.length < (bytes[nameEnd] as number); ) {
+    for (at = nameEnd + 1; listeners.length < (bytes[nameEnd] as number);) {
       const end = at + ROLES_AT + readU16(bytes, at + 4)
       if (!(end <= bytes.length)) return
       listeners.push({ count: readU32(bytes, at), roles: readRoles(bytes, at + ROLES_AT, end) })

@@ -2,7 +2,7 @@
 export function textsOf(reply: Uint8Array): Buffer[] {
   const bytes = Buffer.from(reply)
   const texts: Buffer[] = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = bytes.indexOf('\r\n', at)
     if (end < 0) break
     const [kind, rest] = [String.fromCharCode(bytes[at] as number), bytes.subarray(at + 1, end)]

@@ -6,10 +6,10 @@
  * all that exist, and those subscriptions (audience.ts). It is empty if there is neither a notice nor a subscriber.
  */
 
-import type { NoticeId } from '../../../consensus/node/base/requests.ts'
 import { latin1 } from '../../../core/base/bytes.ts'
 import { meter } from '../../../store/base/meter.ts'
 import { EMPTY, MAX_VALUE_BYTES } from '../../../store/encoding/commands.ts'
+import type { NoticeId } from '../../../store/encoding/message-command.ts'
 import { type ChannelKind, NOTICE_ID_BYTES, writeNoticeId } from '../../../store/encoding/message-command.ts'
 import { Audience, encodeSubscription, readSubscriptions } from '../pubsub/audience.ts'
 import type { ClusterCounts } from '../pubsub/cluster-counts.ts'

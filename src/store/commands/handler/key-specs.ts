@@ -144,7 +144,7 @@ const VALUES: ReadonlyMap<string, number> = new Map(
 /** The last position of an option from `first` on, or -1. Option values that look like the option are skipped. */
 export function optionAt(call: Arguments, name: string, first = 1): number {
   let found = -1
-  for (let at = first; at < call.args.length; ) {
+  for (let at = first; at < call.args.length;) {
     const option = call.word(at)
     if (option === name) found = at
     at += 1 + (VALUES.get(option) ?? 0)

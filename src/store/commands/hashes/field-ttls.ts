@@ -254,7 +254,7 @@ function optionsOf(
   const { args } = context
   let fields: readonly Uint8Array[] | null = null
   let condition = ''
-  for (let at = from; at < args.length; ) {
+  for (let at = from; at < args.length;) {
     const word = context.word(at)
     if (word === 'FIELDS') {
       if (fields !== null) throw new ReplyError('ERR FIELDS keyword specified multiple times')

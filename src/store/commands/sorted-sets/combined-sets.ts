@@ -135,7 +135,7 @@ function operandsOf(context: CommandContext, combine: Combination, isStored: boo
 function union({ sources, aggregate, isStored }: Operands): EntryBuffer {
   const result = new EntryBuffer(sources.reduce((total, source) => total + countOf(source), 0))
   const members = mergeWalks(sources.map(scoredMembers), true)
-  for (let next = members.next(); next !== null; ) {
+  for (let next = members.next(); next !== null;) {
     const member = next
     let { score } = member
     for (next = members.next(); next !== null && compareKeys(member, next) === 0; next = members.next()) {

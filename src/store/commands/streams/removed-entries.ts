@@ -209,7 +209,7 @@ export function trimmed(stream: Stream, { max, min, mode, isApproximate, limit }
     return end
   }
   const groups = groupsOf(stream)
-  for (let rank = 0; rank < entries.count; ) {
+  for (let rank = 0; rank < entries.count;) {
     // Entries that had to stay count towards `MAXLEN`, but not towards `MINID`.
     if (entries.count - (min === null ? 0 : rank) <= count - end) break
     const id = stream.idAt(rank)

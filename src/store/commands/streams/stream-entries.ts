@@ -107,7 +107,7 @@ export function writeEntry({ out }: CommandContext, entry: Entry): void {
   out.array(2)
   out.text(idText(idIn(entry)))
   out.array(count)
-  for (let at = valueStart; at < end; ) {
+  for (let at = valueStart; at < end;) {
     const from = afterLength(bytes, at)
     at = from + readLength(bytes, at)
     out.bytes(bytes, from, at)

@@ -174,7 +174,7 @@ export class Slab {
     for (let page = 0; page < pages; page++) {
       // A released page may be replaced by one whose blocks have other boundaries.
       const bytes = this.#pages[page]
-      for (let unit = 0; this.#pages[page] === bytes && unit < (this.#filled[page] as number); ) {
+      for (let unit = 0; this.#pages[page] === bytes && unit < (this.#filled[page] as number);) {
         const handle = page * UNITS_PER_PAGE + unit
         unit += unitsOf(this.#owner.sizeOf(handle))
         yield this.#owner.isFree(handle) ? NONE : handle
@@ -197,7 +197,7 @@ export class Slab {
    * @param move copies the used block `from` to the new block `to`, updates all references, and marks `from` as free
    */
   compact(work: number, isIdle: boolean, move: (from: number, to: number) => void): void {
-    for (let left = work; left > 0 && this.isSparse && (isIdle || this.#owedUnits > 0); ) {
+    for (let left = work; left > 0 && this.isSparse && (isIdle || this.#owedUnits > 0);) {
       if (this.#sparsePage === NONE) this.#sparsePage = this.#sparsestPage()
       const handle = this.#sparsePage * UNITS_PER_PAGE + this.#evacuated
       const units = unitsOf(this.#owner.sizeOf(handle))

@@ -147,7 +147,7 @@ class Unpacker {
         if (opened.count > 0) open.push(opened)
       }
       let table = open.at(-1)
-      for (let isComplete = opened === null || opened.count === 0; isComplete; ) {
+      for (let isComplete = opened === null || opened.count === 0; isComplete;) {
         if (table === undefined) return
         if (++table.read % 2 === 0 || !table.isMap) stack.setField()
         isComplete = table.read === table.count

@@ -218,7 +218,7 @@ class JsonParser {
     output.extend(end - start)
     const { bytes } = output
     let to = 0
-    for (let at = start; at < end; ) {
+    for (let at = start; at < end;) {
       if (from[at] !== BACKSLASH) {
         bytes[to++] = from[at++] as number
         continue

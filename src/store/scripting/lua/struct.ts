@@ -92,7 +92,7 @@ function pack(stack: LuaStack): number {
   // As in Redis, the first missing argument is reported as nil.
   stack.pushNil()
   output.length = 0
-  for (let index = 2; format.next(); ) {
+  for (let index = 2; format.next();) {
     const { option, size } = format
     for (let left = format.padding(output.length); left > 0; left--) output.byte(0)
     if (option === 'x') output.byte(0)

@@ -62,7 +62,7 @@ test('the transfer resumes if its link is back soon; otherwise the next peer sen
     const { world, two } = await begun()
     await half(world)
     world.close(1)
-    for (const sinceMs = world.nowMs; world.nowMs - sinceMs < downMs; ) await world.step()
+    for (const sinceMs = world.nowMs; world.nowMs - sinceMs < downMs;) await world.step()
     world.up = [1, 2]
     await world.until(() => world.installed !== null)
     expectInstalled(world, SIZE)
@@ -120,7 +120,7 @@ test('one silence doubles the timeout once, however many chunks arrive twice aft
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0)
   // Requests and chunks are late for a while, so a whole window is requested and sent twice.
   world.delayMs = 1500
-  for (const sinceMs = world.nowMs; world.nowMs - sinceMs < 500; ) await world.step()
+  for (const sinceMs = world.nowMs; world.nowMs - sinceMs < 500;) await world.step()
   world.delayMs = 0
   world.linkBytes = 40_000
   await world.until(() => (world.fetcher.progress?.receivedBytes ?? 0) > 0.8 * SIZE)

@@ -38,7 +38,7 @@ test('is not ready, reports that the disk hangs, and completes pending requests 
   const outcomes: string[] = []
   const put = () => member.requests.submit(encodeGroup([putCommand('k', 'v')]), ({ outcome }) => outcomes.push(outcome))
   const wait = async (ms: number) => {
-    for (const end = time.now + ms; time.now < end; ) {
+    for (const end = time.now + ms; time.now < end;) {
       await new Promise((resolve) => setImmediate(resolve))
       await time.run(time.now + 1)
     }

@@ -51,7 +51,7 @@ test('sleeps until something is due, suspects a silent peer as early as under lo
     })
   })
   const wait = async (ms: number, done: () => boolean = () => false) => {
-    for (const end = time.now + ms; time.now < end && !done(); ) {
+    for (const end = time.now + ms; time.now < end && !done();) {
       await new Promise((resolve) => setImmediate(resolve))
       await time.run(Math.min(end, time.now + 1))
     }

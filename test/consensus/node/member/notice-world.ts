@@ -143,7 +143,7 @@ export class NoticeWorld {
   }
 
   run(ms: number): void {
-    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs; ) {
+    for (const endMs = this.#nowMs + ms; this.#nowMs < endMs;) {
       this.#nowMs += STEP_MS
       for (const id of this.ids) this.#turn(id)
     }

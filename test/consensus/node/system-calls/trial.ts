@@ -126,7 +126,7 @@ export class Trial {
 
   /** Writes at the subject while it is ready, and otherwise at a peer. */
   async write(count: number): Promise<void> {
-    for (const end = this.#acknowledged.length + count; this.#acknowledged.length < end; ) {
+    for (const end = this.#acknowledged.length + count; this.#acknowledged.length < end;) {
       const replica = await this.#firstReady(() => [this.subject, ...this.peers])
       const number = ++this.#writes
       assert.ok(number < 256, 'writes keep failing')

@@ -3,7 +3,6 @@ import { parse } from 'node:path'
 import * as assert from 'uvu/assert'
 import type { LiveCluster } from '../../../live/cluster.ts'
 import { Cli } from '../../../support/cli.ts'
-import { installedNode, NODE_VERSION } from '../../../support/nodes.ts'
 import { canRun } from '../../../support/requirements.ts'
 import { until } from '../../../support/until.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -15,11 +14,7 @@ interface Language {
 
 /** The languages of the applications, by file extension. */
 const LANGUAGES: Readonly<Record<string, Language>> = {
-  '.mjs': {
-    // Some of the packages need Node 22.
-    interpreter: (NODE_VERSION < 22 ? installedNode(22) : null) ?? process.execPath,
-    requirements: ['Node 22', 'packages of test/server/redis/applications'],
-  },
+  '.mjs': { interpreter: process.execPath, requirements: ['packages of test/server/redis/applications'] },
   '.py': { interpreter: '/usr/bin/python3', requirements: ['Python applications'] },
   '.rb': { interpreter: 'ruby', requirements: ['Ruby applications'] },
   '.php': { interpreter: 'php', requirements: ['PHP applications'] },

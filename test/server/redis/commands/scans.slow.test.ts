@@ -17,7 +17,7 @@ const fill = (client: SiteConnection, count: number) =>
 
 async function scanAll(client: SiteConnection): Promise<string[]> {
   const found: string[] = []
-  for (let cursor = '0'; ; ) {
+  for (let cursor = '0'; ;) {
     const [next, keys] = (await client.call('scan', cursor)) as Step
     found.push(...keys)
     if (next === '0') return found
@@ -107,7 +107,7 @@ class RandomScans {
   async scan(): Promise<void> {
     while (!this.isOver) {
       const [present, deleted, found] = [[...this.#present], new Set(this.#deleted), new Set<string>()]
-      for (let cursor: string | null = null; cursor !== '0'; ) {
+      for (let cursor: string | null = null; cursor !== '0';) {
         const reply = await this.#call('scan', cursor ?? '0', 'count', `${1 + this.#random.below(8)}`)
         if (reply instanceof Failure) continue
         cursor = (reply as Step)[0]

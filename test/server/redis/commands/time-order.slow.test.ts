@@ -116,7 +116,7 @@ test('the table stays bounded under ever new keys, and no fold lets the time go 
   apart(30, async (sites) => {
     let [isRacing, keys, maxBytes] = [true, 0, 0]
     const filling = sites.sites.map(async (site) => {
-      for (const redis = site.redis(); isRacing; ) {
+      for (const redis = site.redis(); isRacing;) {
         await redis.call('EVAL', NOW, 200, ...Array.from({ length: 200 }, () => `{${keys++}}`))
         maxBytes = Math.max(maxBytes, tableBytes(site))
       }

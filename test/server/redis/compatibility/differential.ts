@@ -186,7 +186,7 @@ function withoutInternals(reply: string): string {
 /** The elements of an aggregate reply, `parts` at a time. */
 function elementsOf(reply: string, parts = 1): string[] {
   const elements: string[] = []
-  for (let at = reply.indexOf('\r\n') + 2; at < reply.length; ) {
+  for (let at = reply.indexOf('\r\n') + 2; at < reply.length;) {
     let end = at
     for (let i = 0; i < parts; i++) end = endOf(reply, end)
     elements.push(reply.slice(at, end))

@@ -46,7 +46,7 @@ for (const [name, sender] of Object.entries(SENDERS)) {
       chargeExpensiveWrites(cluster)
       const replies = sender(cluster)
       await cluster.sleep(1)
-      for (let seen = 0; seen < COUNT; ) {
+      for (let seen = 0; seen < COUNT;) {
         const executed = (await small.call('INCRBY', 'n', 0)) as number
         assertAtMost(executed - seen, 2, 'expensive writes before the next small one')
         seen = executed

@@ -58,7 +58,7 @@ function pipeline(client: Client, count: number, commandOf: (i: number) => strin
 
 /** Pushes jobs until one is refused, and returns how many were accepted. */
 async function produce(client: Client, perPipeline = 200): Promise<number> {
-  for (let accepted = 0; ; ) {
+  for (let accepted = 0; ;) {
     const replies = await pipeline(client, perPipeline, () => `lpush jobs ${KILOBYTE}`)
     for (const reply of replies) assert.ok(reply === OOM || reply.startsWith(':'), reply)
     accepted += replies.filter((reply) => reply !== OOM).length

@@ -152,7 +152,7 @@ test('NUMSUB counts the subscribers of a member that responds too late', () =>
     sites[1].process.resume()
   }, NEAR))
 
-test('the counts of other members are in the memory budget, and a channel beyond their share is not taken for empty', () =>
+test('the counts of others are in the memory budget, and a channel beyond their share is not taken for empty', () =>
   withSites(
     async ({ sites, sleep }) => {
       const { counts, replica } = sites[0].port

@@ -197,7 +197,7 @@ test('a script waits for an earlier plain message of its connection, and other p
     assert.equal(subscriber.messages, ['unrelated', '1', '2', '3', '4'])
   }, NEAR))
 
-test('if that message does not come, only the subscribers that would get the script out of order are disconnected', () =>
+test('if that message does not come, only subscribers that would get the script out of order are disconnected', () =>
   withSites(async ({ sites, sleep }) => {
     const [subscriber, other, matching] = [
       await subscribe(sites[1]),

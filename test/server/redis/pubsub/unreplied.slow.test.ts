@@ -176,7 +176,7 @@ const CASES = [16, FORMAT_VERSION].flatMap((format) =>
 )
 
 for (const [format, network, roundTripMs] of CASES) {
-  test(`in format ${format} ${network}, each subscriber gets the messages of exactly the stored writes, once and in order`, () =>
+  test(`in format ${format} ${network}, subscribers get exactly the messages of stored writes, once and in order`, () =>
     withSubscribers(
       roundTripMs,
       async (all, subscribers) => {

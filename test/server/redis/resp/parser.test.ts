@@ -33,7 +33,7 @@ function asLine(args: readonly Buffer[]): Buffer {
 function cut(bytes: Buffer, random: Random): Buffer[] {
   const pieces: Buffer[] = []
   const longest = random.pick([1, 3, 50, 1000, 100_000])
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = Math.min(bytes.length, at + 1 + random.below(longest))
     // Each piece is in memory of its own, as those of a socket are.
     pieces.push(Buffer.from(bytes.subarray(at, end)))

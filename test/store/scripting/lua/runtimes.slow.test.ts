@@ -9,18 +9,15 @@ import { requiring } from '../../../support/requirements.ts'
 
 const test = suite('scripts on other runtimes')
 
-requiring(test, 'three versions of Node')(
-  'replies and charges depend neither on Node nor on its compiler',
-  async () => {
-    const args = [...(await programLine(join(import.meta.dirname, 'endings.ts'))), `${freshSeed()}`]
-    const [first, ...others] = NODES.flatMap((node) =>
-      ['--liftoff-only', '--no-liftoff'].map((flag) =>
-        execFileSync(node, [flag, ...args], { env: {}, encoding: 'utf8' }),
-      ),
-    )
-    assert.match(first as string, '-nan')
-    for (const other of others) assert.is(other, first)
-  },
-)
+requiring(test, 'an older Node')('replies and charges depend neither on Node nor on its compiler', async () => {
+  const args = [...(await programLine(join(import.meta.dirname, 'endings.ts'))), `${freshSeed()}`]
+  const [first, ...others] = NODES.flatMap((node) =>
+    ['--liftoff-only', '--no-liftoff'].map((flag) =>
+      execFileSync(node, [flag, ...args], { env: {}, encoding: 'utf8' }),
+    ),
+  )
+  assert.match(first as string, '-nan')
+  for (const other of others) assert.is(other, first)
+})
 
 test.run()

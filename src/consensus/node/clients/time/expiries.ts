@@ -289,7 +289,7 @@ export class Expiries implements TurnPart {
       throw error
     }
     try {
-      for (let bytes = 0; reader.next(); ) {
+      for (let bytes = 0; reader.next();) {
         const { commandStart: start, commandEnd: end } = reader
         for (const command of expiries.before(group, start, end, passedMs)) {
           bytes += 4 + command.length

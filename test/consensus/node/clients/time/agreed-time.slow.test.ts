@@ -183,7 +183,7 @@ test('stays within 140 ms, or becomes unknown, while one member is down and the 
       slewed.slew = slew
       members.run(slewsBeforeMs)
       down.silent = true
-      for (const endMs = members.nowMs + 400 / Math.abs(slew); members.nowMs < endMs; ) {
+      for (const endMs = members.nowMs + 400 / Math.abs(slew); members.nowMs < endMs;) {
         members.run(200, 200)
         const wrong = members.wrongBy.filter((ms) => ms !== null)
         const spreadMs = Math.max(0, ...wrong) - Math.min(0, ...wrong)

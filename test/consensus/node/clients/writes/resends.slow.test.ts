@@ -306,7 +306,7 @@ test('the writes of a session are applied once and in order, also if two replica
     const next = new Proposer(old.log)
     const groups: [Needs[], GroupOptions][] = []
     const names: string[] = []
-    for (let first = 1; first < 30; ) {
+    for (let first = 1; first < 30;) {
       const needs = Array.from({ length: 1 + random.below(5) }, (_, i) => ({
         name: `${first + i}`,
         ...random.pick<Needs>([{}, {}, { reads: true }, { work: MAX_WORK }, { growth: MIB << random.below(8) }]),

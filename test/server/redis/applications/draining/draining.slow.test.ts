@@ -78,7 +78,7 @@ async function drain(added: string, worker: Cli): Promise<Account> {
   const account = new Account()
   const jobs = added.split('\n').length - 1
   try {
-    for (let progressMs = performance.now(); account.done < jobs && performance.now() - progressMs < STUCK_MS; ) {
+    for (let progressMs = performance.now(); account.done < jobs && performance.now() - progressMs < STUCK_MS;) {
       assert.not(worker.ended, worker.stderr)
       const { done } = account
       await pause(jobs / 100)

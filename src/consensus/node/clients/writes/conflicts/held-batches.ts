@@ -156,7 +156,7 @@ export class HeldBatches {
     if (forwarder.needsOwnCopies(nowMs) && ![...running.values(), ...this.#copies].some((each) => each.hasOwnCopies)) {
       for (const copy of forwarder.ownCopies()) this.add({ ...queuedBatch(copy, [], 'copies', 0), hasOwnCopies: true })
     }
-    for (let hasSent = true; hasSent; ) {
+    for (let hasSent = true; hasSent;) {
       const areCopiesOlder = (this.#copies[0]?.order ?? Number.POSITIVE_INFINITY) < (this.#waiting[0]?.order ?? 0)
       hasSent = (!areCopiesOlder && this.#sendWaiting(nowMs, freeOrder)) || this.#proposeCopies(nowMs)
       if (areCopiesOlder) hasSent ||= this.#sendWaiting(nowMs, freeOrder)
