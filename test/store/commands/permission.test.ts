@@ -9,6 +9,7 @@ import { isCommand } from '../../../src/store/commands/operations.ts'
 import { mayDo } from '../../../src/store/commands/permission.ts'
 import * as commands from '../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
+import { publishCommand } from '../../../src/store/encoding/message-command.ts'
 import { pageCommand, scanCommand, sizesCommand } from '../../../src/store/encoding/queries.ts'
 import { ALL_ROLES, grantText, NO_ROLES, parseGrant, Role, Roles } from '../../../src/store/encoding/roles.ts'
 import { scriptCommand } from '../../../src/store/encoding/script-command.ts'
@@ -76,6 +77,7 @@ const WRITES: readonly ((key: string) => Uint8Array)[] = [
   (key) => renameCommand('w/old', key),
   (key) => copyCommand('r/1', key),
   (key) => dataCommand('mset', ['w/1', key], ['1', '2']),
+  (key) => publishCommand({ kind: 'channels', channel: Buffer.from(key), payload: Buffer.of(1), lane: 1, after: null }),
 ]
 
 test('a role is for the keys with its prefix, and includes the roles below it', () => {

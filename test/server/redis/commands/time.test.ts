@@ -80,6 +80,7 @@ test('a script has one time throughout', () => {
 
 test('a script that was stamped in format 15 has no microseconds when it executes in format 16', () => {
   const store = new KeyValueStore()
+  store.versioning.useVersion({ format: 16, machine: 0 })
   const client = aheadBy(7, store)
   const stamp = store.stamp.bind(store)
   store.stamp = (...args) => {
