@@ -12,6 +12,9 @@ export const MAX_HOLD_MS = 2000
 /** The memory limit for the messages that wait here. Beyond it, they are dropped and the subscribers disconnected. */
 const MAX_BYTES = 32 << 20
 
+/** The memory of a batch, without its messages. */
+const BATCH_BYTES = 200
+
 /** The messages of an instance, followed by the plain ones that had to wait for it. */
 interface Batch {
   readonly instance: EpochInstance
@@ -85,8 +88,10 @@ export class Deliveries implements MessageListener {
     if (session !== undefined) session.lastInstance = instance
     this.#noteBegun(instance)
     const message = { kind, channel, payload, about: channel, from: after?.origin ?? OWN, isLogged: true }
-    if (!this.#channels.mayReceive(message)) return
-    if (this.isLive && instance !== null) this.#add(this.#executed, instance, message, after)
+    if (!this.#channels.mayReceive(message)) {
+      // Plain messages that name this instance must still follow the earlier logged ones of their connection.
+      if (instance !== null && this.#executed.size > 0) this.#batchOf(this.#executed, instance, 0)
+    } else if (this.isLive && instance !== null) this.#add(this.#executed, instance, message, after)
     else this.dropped('published')
   }
 
@@ -130,6 +135,7 @@ export class Deliveries implements MessageListener {
     for (const [key, batch] of this.#executed) {
       if (!this.#deliverBatch(batch)) break
       this.#executed.delete(key)
+      this.#bytes -= BATCH_BYTES
     }
     this.#memory.hold(this.#bytes)
     this.#isDelivering = false
@@ -141,11 +147,21 @@ export class Deliveries implements MessageListener {
   }
 
   #add(batches: Map<string, Batch>, instance: EpochInstance, given: Message<Uint8Array>, after: NoticeId | null): void {
-    if (this.#bytes + bytesOf(given) > MAX_BYTES) return this.dropped('published')
+    this.#batchOf(batches, instance, bytesOf(given))?.messages.push({ message: copyOf(given), after })
+  }
+
+  /** Finds or creates a batch, and counts this many more bytes for it; null if they do not fit. */
+  #batchOf(batches: Map<string, Batch>, instance: EpochInstance, bytes: number): Batch | null {
+    if (this.#bytes + BATCH_BYTES + bytes > MAX_BYTES) {
+      this.dropped('published')
+      return null
+    }
     const key = keyOf(instance)
-    const batch = batches.get(key) ?? { instance, messages: [], delivered: 0, sinceMs: this.#runtime.now() }
-    if (batch.messages.push({ message: copyOf(given), after }) === 1) batches.set(key, batch)
-    this.#bytes += bytesOf(given)
+    const known = batches.get(key)
+    const batch = known ?? { instance, messages: [], delivered: 0, sinceMs: this.#runtime.now() }
+    if (known === undefined) batches.set(key, batch)
+    this.#bytes += bytes + (known === undefined ? BATCH_BYTES : 0)
+    return batch
   }
 
   #closeGaps(): void {
@@ -167,6 +183,7 @@ export class Deliveries implements MessageListener {
       if (!this.#replica.hasExecuted(batch.instance)) continue
       this.#begun.delete(key)
       this.#awaited.delete(key)
+      this.#bytes -= BATCH_BYTES
       const executed = this.#executed.get(key)
       if (executed === undefined) this.#deliverBatch(batch)
       else for (const message of batch.messages) executed.messages.push(message)

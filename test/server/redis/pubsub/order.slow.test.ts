@@ -215,6 +215,23 @@ test('if that message does not come, only subscribers that would get the script 
     release()
   }, NEAR))
 
+for (const isHeld of [false, true]) {
+  const where = isHeld ? 'is held' : 'executes in the same turn'
+  test(`a plain message behind a script without receivers waits for an earlier script that ${where}`, () =>
+    withSites(async ({ sites, sleep }) => {
+      const [subscriber, redis] = [await subscribe(sites[1]), sites[0].redis()]
+      const release = isHeld ? holdNotices(sites[0]) : () => sites[1].process.resume()
+      if (!isHeld) sites[1].process.pause()
+      await redis.pipeline([plain('1'), script('2')])
+      await redis.call('EVAL', "redis.call('publish', 'unheard', 'm')", 0)
+      await redis.call(...plain('3'))
+      await sleep(100)
+      release()
+      await sleep(500)
+      assert.equal(subscriber.messages, ['1', '2', '3'])
+    }, NEAR))
+}
+
 test('a connection keeps its order while a third member relays around a cut link', () =>
   withSites(async ({ sites, sleep, network }) => {
     const [subscriber, redis] = [await subscribe(sites[1]), sites[0].redis()]
