@@ -74,6 +74,7 @@ export class Deliveries implements MessageListener {
   laneOf(session: RedisSession): number {
     if (session.lane === null) {
       session.lane = Math.floor(this.#runtime.random() * 2 ** 32)
+      while (this.#lanes.has(session.lane)) session.lane = (session.lane + 1) % 2 ** 32
       this.#lanes.set(session.lane, session)
     }
     return session.lane

@@ -232,6 +232,22 @@ for (const isHeld of [false, true]) {
     }, NEAR))
 }
 
+test('two connections that draw the same lane each keep their order', () =>
+  withSites(async ({ sites, sleep }) => {
+    const [subscriber, redis, other] = [await subscribe(sites[1]), sites[0].redis(), sites[0].redis()]
+    const { runtime } = sites[0].port
+    const { random } = runtime
+    Object.assign(runtime, { random: () => 0.5 })
+    for (const connection of [redis, other]) await connection.call('EVAL', 'return 1', 0)
+    Object.assign(runtime, { random })
+    const release = holdNotices(sites[0])
+    await redis.pipeline([plain('1'), script('2')])
+    await redis.call(...plain('3'))
+    release()
+    await sleep(100)
+    assert.equal(subscriber.messages, ['1', '2', '3'])
+  }, NEAR))
+
 test('a connection keeps its order while a third member relays around a cut link', () =>
   withSites(async ({ sites, sleep, network }) => {
     const [subscriber, redis] = [await subscribe(sites[1]), sites[0].redis()]
