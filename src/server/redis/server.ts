@@ -353,7 +353,11 @@ export class RedisPort implements Port, RedisServer {
   }
 
   query(members: readonly number[], words: readonly string[], done: (responses: Responses) => void): void {
-    this.#notices.query(members, words, done)
+    // A member with subscribers that seems down may be behind a cut link. Then another one relays its response.
+    const heard = new Map(this.counts.audiences())
+    const awaited = this.replica.members().members.filter(({ id, up }) => members.includes(id) && (up || heard.has(id)))
+    const ids = awaited.flatMap(({ id }) => (id === this.replica.id ? [] : id))
+    this.#notices.query(ids, words, done)
   }
 
   readonly #noticeListener: NoticeListener = {

@@ -225,14 +225,17 @@ function counting(
   return {
     ...replying((out) => reply(counted, out)),
     isAlone: true,
-    wait: (done) =>
+    wait(done) {
+      const { members } = port.replica.members()
       port.query(port.others, ['subscribers', ...query], (responses) => {
         for (const pairs of [subscriberCounts(port.channels, query), ...responses.values()]) add(pairs)
-        // A member behind a cut link, or one that is slow to respond, has the counts that it has announced.
+        // A slow member has the counts that it has announced. The subscribers of a failed one may be elsewhere by now.
         for (const [id, audience] of port.counts.audiences())
-          if (!responses.has(id)) add(subscriberCounts(audience, query))
+          if (!responses.has(id) && members.some((member) => member.id === id && member.up))
+            add(subscriberCounts(audience, query))
         done()
-      }),
+      })
+    },
   }
 }
 

@@ -87,8 +87,9 @@ export class ClusterCounts {
     for (const [id, { audience, silentMs }] of this.#members) if (silentMs <= OUTAGE_SILENCE_MS) yield [id, audience]
   }
 
-  /** Encodes the subscriptions of all members; null if they take more than `maxBytes`. */
+  /** Encodes the subscriptions of all members; null if some are unknown, or they take more than `maxBytes`. */
   encodeAll(maxBytes: number): Uint8Array[] | null {
+    for (const { isPartial } of this.#members.values()) if (isPartial) return null
     const parts: Uint8Array[] = []
     let bytes = 0
     for (const subscription of this.#all()) {

@@ -132,10 +132,9 @@ export class Notices {
 
   /**
    * Sends a query to the other members, and calls `done` with the responses of the given ones. It omits a member that
-   * is down, or does not respond completely within {@link QUERY_TIMEOUT_MS}. All words have one character per byte.
+   * does not respond completely within {@link QUERY_TIMEOUT_MS}. All words have one character per byte.
    */
-  query(members: readonly number[], words: readonly string[], done: (responses: Responses) => void): void {
-    const awaited = this.#others().filter((member) => members.includes(member))
+  query(awaited: readonly number[], words: readonly string[], done: (responses: Responses) => void): void {
     if (awaited.length === 0) return done(new Map())
     // Responses are broadcast, so the ID must differ from those of other members, and from those before a restart.
     const id = `${this.#replica.id}.${this.#runtime.wall()}.${++this.#asked}`

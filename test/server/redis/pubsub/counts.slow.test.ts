@@ -1,5 +1,6 @@
 import * as assert from 'uvu/assert'
 import { encodeSubscription } from '../../../../src/server/redis/pubsub/audience.ts'
+import { parseGrant, Roles } from '../../../../src/store/encoding/roles.ts'
 import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { type Site, withSites } from '../../../support/sites/sites.ts'
 import { suite } from '../../../support/suite.ts'
@@ -152,6 +153,22 @@ test('NUMSUB counts the subscribers of a member that responds too late', () =>
     sites[1].process.resume()
   }, NEAR))
 
+test('NUMSUB does not count a subscriber twice that has left a failed member', () =>
+  withSites(async ({ sites, sleep, network }) => {
+    await subscribe(sites[1], 'SUBSCRIBE', 'news')
+    await sleep(20)
+    sites[1].process.pause()
+    for (const other of [0, 2]) {
+      network.cut(other, 1)
+      network.cut(1, other)
+    }
+    while (sites[0].port.replica.members().members[1]?.up) await sleep(10)
+    await subscribe(sites[2], 'SUBSCRIBE', 'news')
+    assert.equal(await sites[0].redis().call('PUBSUB', 'NUMSUB', 'news'), ['news', 1])
+    network.healAll()
+    sites[1].process.resume()
+  }, NEAR))
+
 test('the counts of others are in the memory budget, and a channel beyond their share is not taken for empty', () =>
   withSites(
     async ({ sites, sleep }) => {
@@ -176,6 +193,24 @@ test('the counts of others are in the memory budget, and a channel beyond their 
       await sleep(1000)
       assert.equal([await publish(names.at(-1)), counts.isEmpty], [0, true])
       assert.not.instance(await redis.call('PING'), Failure)
+    },
+    { ...NEAR, clientBudgetBytes: 1 },
+  ))
+
+test('a script that needs all subscriptions is refused while some are beyond that share', () =>
+  withSites(
+    async ({ sites }) => {
+      const { counts, replica } = sites[0].port
+      const name = 'x'.repeat(250)
+      // Roles take much more memory than their encoding.
+      const roles = new Roles([parseGrant(`read:${name}`)])
+      const patterns = times(replica.budget.limitBytes / 8 / 10_000, (i) =>
+        encodeSubscription({ kind: 'patterns', name: `${i}`, listeners: [{ count: 1, roles }] }),
+      )
+      counts.received(1, Buffer.concat(patterns))
+      const text = "return redis.call('publish', 'at:' .. table.concat(redis.call('time')), 'm')"
+      const reply = await sites[0].redis().call('EVAL', text, 0)
+      assert.match(reply instanceof Failure ? reply.text : `${reply}`, /too many subscriptions/)
     },
     { ...NEAR, clientBudgetBytes: 1 },
   ))
