@@ -98,7 +98,7 @@ test('messages that a script publishes are sent once, unless it is rolled back',
   const listener = new Client((servers[2] as RedisServer).port)
   await listener.ask('subscribe news')
   const publish = "redis.call('publish', 'news', ARGV[1])"
-  assert.is(await first().ask(`eval "return ${publish}" 0 plain`), ':0')
+  assert.is(await first().ask(`eval "${publish} return 1" 0 plain`), ':1')
   assert.match(await first().ask(`eval "${publish} error('x')" 0 failed`), /^-ERR user_script:1: x/)
   assert.match(await first().ask(`eval "${publish} ${ENDLESS}" 0 undone`), TOO_LONG)
   // Runs twice, because it has not declared its key.
@@ -152,7 +152,7 @@ test('an endless script is aborted, and its client gets the reason', async () =>
   assert.is(await second().ask('exists endless'), ':0')
 })
 
-test('PUBLISH in a script returns the receivers at the local replica, for a channel among the keys', async () => {
+test('PUBLISH in a script returns the receivers at all replicas, wherever it finds the channel', async () => {
   const subscriptions = [
     [0, 'subscribe c'],
     [0, 'psubscribe c*'],
@@ -164,22 +164,21 @@ test('PUBLISH in a script returns the receivers at the local replica, for a chan
   const run = (call: string, rest: string, id = 0) =>
     (clients[id] as Client).ask(`eval "return {redis.call(${call}, 'm'), #ARGV}" ${rest}`)
   try {
-    assert.is(await run("'publish', KEYS[2]", '2 key c'), '*2 :2 :0')
-    assert.is(await run("'publish', KEYS[2]", '2 key c', 1), '*2 :1 :0')
-    assert.is(await run("'publish', KEYS[2]", '2 key c', 2), '*2 :0 :0')
+    // The response to a query follows the counts that its member has announced.
+    for (const client of clients) await client.ask('pubsub numpat')
+    for (const id of [0, 1, 2]) assert.is(await run("'publish', KEYS[2]", '2 key c', id), '*2 :3 :0')
     assert.is(await run("'spublish', KEYS[1]", '1 c'), '*2 :1 :0')
     assert.is(await run('ARGV[1], KEYS[1]', '1 cc PUBLISH'), '*2 :1 :1')
     assert.is(await run("'publish', KEYS[1]", '2 d c'), '*2 :0 :0')
-    assert.is(await run("'publish', ARGV[1]", '1 cc c'), '*2 :0 :1')
-    assert.is(await run("'publish', KEYS[16]", `16 ${'key '.repeat(15)}c`), '*2 :2 :0')
-    assert.is(await run("'publish', KEYS[17]", `17 ${'key '.repeat(16)}c`), '*2 :0 :0')
+    assert.is(await run("'publish', ARGV[1]", '1 cc c'), '*2 :3 :1')
+    assert.is(await run("'publish', KEYS[17]", `17 ${'key '.repeat(16)}c`), '*2 :3 :0')
     // The counts survive the retry for an undeclared key, and every replica stores the same one.
     const stores = "redis.call('set', 'receivers:c', redis.call('publish', KEYS[1], 'm'))"
     first().write(`multi\r\nselect 3\r\neval "${stores}" 1 c\r\nselect 0\r\nexec\r\n`)
     await first().replies(5)
     for (const client of clients) {
       client.write('select 3\r\nget receivers:c\r\nselect 0\r\n')
-      assert.equal(await client.replies(3), ['+OK', '$1 2', '+OK'])
+      assert.equal(await client.replies(3), ['+OK', '$1 3', '+OK'])
     }
   } finally {
     for (const listener of listeners) listener.close()
