@@ -235,7 +235,7 @@ test('a message reaches the subscribers of all replicas, and they are counted to
   await one.untilReply('pubsub numsub news', /^\*2 \$4 news :2$/)
   assert.is(await one.ask('pubsub channels'), '*1 $4 news')
   assert.is(await one.ask('pubsub numpat'), ':1')
-  assert.is(await one.ask('publish news hello'), ':1')
+  assert.is(await one.ask('publish news hello'), ':3')
   await until(() => listeners.every(({ received }) => received !== ''), 'all to have heard it')
   const received = listeners.map((listener) => listener.take())
   const message = '$7 message $4 news $5 hello'
