@@ -68,6 +68,9 @@ test('a script that has run once is known at all replicas', async () => {
   assert.is(await first().ask(`script exists ${sha1(text)} ${sha1('x')}`), '*2 :1 :0')
   assert.is(await first().ask('script flush'), '+OK')
   assert.is(await first().ask(`script exists ${sha1(text)}`), '*1 :0')
+  // A flush does not reach the replicated texts (docs/redis-differences.md).
+  assert.is(await second().ask('script flush'), '+OK')
+  assert.is(await second().ask(`evalsha ${sha1(text)} 1 n`), ':4')
 })
 
 test('a script that touches undeclared keys runs again, and nothing overtakes it', async () => {
