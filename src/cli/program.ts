@@ -174,8 +174,9 @@ async function runCommand(command: CliCommand, args: () => Arguments): Promise<n
 /** Throws an `EpaxosError` with code `configuration`. Commander has checked that none is missing. */
 function checkPositionals(names: readonly string[], positionals: readonly string[]): void {
   const isOpen = names.at(-1)?.includes('...') === true
+  // The extra argument is not shown, because it may be a password.
   if (positionals.length > names.length && !isOpen)
-    throw configurationError(`unexpected argument ${positionals[names.length]}`)
+    throw configurationError(`too many arguments: expected ${names.join(' ') || 'none'}, got ${positionals.length}`)
   // Node.js replaces bytes that are not UTF-8 by U+FFFD, which would make two different keys equal.
   const at = positionals.findIndex(isUnreadable)
   if (at >= 0)

@@ -1,3 +1,4 @@
+import { unencrypted } from '../consensus/base/input.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { checkServerIdentity } from '../consensus/tls/host-check.ts'
 import { systemSchedule } from '../consensus/transport/backoff.ts'
@@ -92,11 +93,14 @@ async function secureOptions(url: string, tls: ClientTls): Promise<object> {
   const { ca, cert, key } = tls
   if (!url.startsWith('wss:')) throw new EpaxosError('configuration', `tls requires wss:// or https://, got ${url}`)
   const read = async (source: string): Promise<string> =>
-    source.includes('-----BEGIN ') ? source : process.getBuiltinModule('node:fs/promises').readFile(source, 'latin1')
+    source.includes('-----BEGIN ')
+      ? source
+      : new TextDecoder().decode(await process.getBuiltinModule('node:fs/promises').readFile(source))
   try {
     const given = Object.entries({ ca, cert, key }).filter((part): part is [string, string] => part[1] !== undefined)
     const texts = await Promise.all(given.map(async ([name, source]) => [name, await read(source)] as const))
-    return { ...Object.fromEntries(texts), minVersion: 'TLSv1.2' }
+    const pems = Object.fromEntries(texts)
+    return { ...pems, ...(pems.key && { key: unencrypted(pems.key) }), minVersion: 'TLSv1.2' }
   } catch (cause) {
     throw new EpaxosError('configuration', `tls: ${(cause as Error).message}`, { cause })
   }

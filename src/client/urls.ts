@@ -1,3 +1,4 @@
+import { shownAddress } from '../consensus/base/input.ts'
 import { EpaxosError } from '../core/base/errors.ts'
 
 /** The path at which clients open WebSockets, after any path that a proxy adds. */
@@ -11,7 +12,8 @@ export function socketUrl(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null
   const protocol = url?.protocol.replace(/^http/, 'ws')
   if (url === null || (protocol !== 'ws:' && protocol !== 'wss:')) {
-    throw new EpaxosError('configuration', `invalid replica URL: must be like ws://127.0.0.1:7001, got ${text}`)
+    const got = shownAddress(String(text))
+    throw new EpaxosError('configuration', `invalid replica URL: must be like ws://127.0.0.1:7001, got ${got}`)
   }
   const path = url.pathname.replace(/\/$/, '')
   return `${protocol}//${url.host}${path.endsWith(PATH) ? path : path + PATH}`

@@ -10,7 +10,7 @@ export function writeHistory(path: string, history: readonly KeyValueOperation[]
 }
 
 export function readHistory(path: string): KeyValueOperation[] {
-  const lines = readFileSync(path, 'utf8').split('\n')
+  const lines = new TextDecoder().decode(readFileSync(path)).split(/\r?\n/)
   return lines.filter(Boolean).map((line) => {
     const operation = JSON.parse(line) as KeyValueOperation
     return { ...operation, returnedAt: operation.returnedAt ?? Number.POSITIVE_INFINITY }

@@ -1,4 +1,6 @@
 import { Option, Command as Parser } from 'commander'
+import { shown } from '../../consensus/base/input.ts'
+import { STANDARD_INPUT } from '../../consensus/tls/read-input.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Arguments, ParsedInput } from './settings.ts'
 import { configurationError, type Flags, flagName, variableName } from './settings.ts'
@@ -66,8 +68,18 @@ export function quiet(parser: Parser, help: string): Parser {
   return parser.configureOutput({ writeErr: () => {} }).exitOverride((error) => {
     if (error.exitCode === 0) throw error
     const usage = `${help.replace(' --help', '')} ${parser.usage()}`
-    throw new UsageError(`${unshielded(error.message).replace(/^error: /, '')}\nUsage: ${usage}`, help)
+    const message = unshielded(error.message)
+      .replace(/^error: /, '')
+      .replace(/(?<=^unknown option ').*(?=')/s, withoutValue)
+      .replace(/(?<=^unknown command ').*(?=')/s, shown)
+    throw new UsageError(`${message}\nUsage: ${usage}`, help)
   })
+}
+
+/** Cuts off what follows the name of a flag in the same argument, because it may be a secret. */
+function withoutValue(argument: string): string {
+  const [name = ''] = /^(--[\w-]*=?|-.)/su.exec(argument) ?? []
+  return name === argument ? name : `${name}…`
 }
 
 function textAfter({ flags, notes, examples }: CliCommand): string {
@@ -112,9 +124,10 @@ export function addFlags(parser: Parser, flags: Flags): () => Arguments {
       const flag = `--${flagName(name)}`
       if (values.length > 1 && flags[name]?.repeatable !== true)
         throw configurationError(`${flag} is given more than once`)
+      const isFile = name === CONFIG || flags[name]?.placeholder === 'FILE'
       raw.set(
         name,
-        values.map((text) => valueAfter(flag, text)),
+        values.map((text) => (isFile && text === STANDARD_INPUT ? text : valueAfter(flag, text))),
       )
     }
     const file = raw.get(CONFIG)?.[0] ?? null
@@ -126,7 +139,7 @@ export function addFlags(parser: Parser, flags: Flags): () => Arguments {
 /** Returns the value of a flag. A value that starts with a dash is rejected: it is more likely the next flag. */
 function valueAfter(flag: string, text: string): string {
   if (!text.startsWith('-')) return unshielded(text)
-  throw configurationError(`${flag} requires a value; if the value starts with a dash, write ${flag}=${text}`)
+  throw configurationError(`${flag} requires a value; if the value starts with a dash, write ${flag}=VALUE`)
 }
 
 function shownFallback(flag: string, fallback: unknown): string {

@@ -81,7 +81,11 @@ export function listed(rows: readonly (readonly [name: string, ...texts: string[
 /** Formats a key or value (text or base64) on one line, escaping control characters to prevent terminal injection. */
 export function shownText(text: string | undefined, base64: string | undefined): string {
   if (text === undefined) return `(${Buffer.byteLength(base64 ?? '', 'base64')} bytes)`
-  if (!/^"|[\p{Cc}\p{Zl}\p{Zp}]/u.test(text)) return text
+  return /^"|[\p{Cc}\p{Zl}\p{Zp}]/u.test(text) ? quotedText(text) : text
+}
+
+/** A JSON string in which all control characters are escaped. */
+export function quotedText(text: string): string {
   const escaped = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
   return JSON.stringify(text).replaceAll(/[\p{Cc}\p{Zl}\p{Zp}]/gu, escaped)
 }

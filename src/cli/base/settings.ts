@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
-import { readFileSync } from 'node:fs'
+import { shown } from '../../consensus/base/input.ts'
 import type { TlsFiles } from '../../consensus/tls/credentials.ts'
+import { readInput, STANDARD_INPUT } from '../../consensus/tls/read-input.ts'
 import { secretLines, whyNotSecret, whyNotSecretFile } from '../../consensus/tls/secrets.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { repeatedName } from '../../server/json.ts'
@@ -110,19 +111,19 @@ export function toggle(help: string, fallback = false): Flag<boolean> {
   return { ...flag('', help, fallback, parse), json: 'boolean' }
 }
 
-/** Several values, separated by commas or given by repeating the flag. */
-export function list(placeholder: string, help: string): Flag<readonly string[]> {
+/** Several values, separated by commas or given by repeating the flag. Whitespace around each is dropped. */
+export function list(placeholder: string, help: string, separator = /,/): Flag<readonly string[]> {
   const parse = (texts: readonly string[]) => {
-    const values = texts.flatMap((value) => value.split(','))
+    const values = texts.flatMap((value) => value.split(separator)).map((value) => value.trim())
     if (values.includes('')) throw configurationError('has an empty element')
     return values
   }
   return { ...flag(placeholder, help, [], (value) => parse([value])), repeatable: true, parse }
 }
 
-/** Adds quotes if the value would otherwise be invisible. */
-function shown(value: string): string {
-  return /^[!-~]+$/.test(value) ? value : JSON.stringify(value)
+/** A {@link list} of URLs. Only a comma before a scheme separates them, since a password may contain one. */
+export function urls(help: string, fallback: readonly string[] = []): Flag<readonly string[]> {
+  return { ...list('URL,…', help, /,(?=\s*\w+:\/\/)/), fallback }
 }
 
 /** `requestTimeoutMs` → `request-timeout-ms`. */
@@ -195,6 +196,11 @@ export function readSettings<F extends Flags>(
       settings[name] = parse(flag, texts, written)
     }
   }
+  const readers = [...origins].flatMap(([name, { written }]) => {
+    return flags[name]?.placeholder === 'FILE' && settings[name] === STANDARD_INPUT ? [written] : []
+  })
+  if (file === STANDARD_INPUT) readers.push('--config')
+  if (readers.length > 1) throw configurationError(`${readers[0]} and ${readers[1]} cannot both read standard input`)
   const unknown = Object.entries(environment).flatMap(([name, value = '']) => {
     return !name.startsWith(PREFIX) || variables.has(name) || isOfService(name, value) ? [] : [name]
   })
@@ -260,7 +266,10 @@ export function readObject(path: string, written: string): object {
   try {
     value = JSON.parse(text)
   } catch (error) {
-    throw configurationError(`${written} ${path}: ${(error as Error).message}`)
+    // The rest of the message may quote the file, and so a secret in it.
+    const [, place] = /\((line \d+ column \d+)\)$/.exec((error as Error).message) ?? []
+    const where = place === undefined ? ': check its double quotes, commas and brackets' : ` at ${place}`
+    throw configurationError(`${written} ${path} is not valid JSON${where}`)
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value))
     throw configurationError(`${written} ${path}: is not a JSON object`)
@@ -270,18 +279,18 @@ export function readObject(path: string, written: string): object {
 }
 
 /**
- * The whole file. Throws an `EpaxosError` with code `configuration` whose message begins with `written`; also if the
- * file is not UTF-8.
+ * The whole file or standard input, without a byte order mark. Throws an `EpaxosError` with code `configuration` whose
+ * message begins with `written`; also if the file is not UTF-8.
  */
-function readText(path: string, written: string): string {
-  let bytes: Buffer
+export function readText(path: string, written: string): string {
+  let bytes: Uint8Array
   try {
-    bytes = readFileSync(path)
+    bytes = readInput(path)
   } catch (error) {
     throw configurationError(`${written}: ${(error as Error).message}`)
   }
   if (!isUtf8(bytes)) throw configurationError(`${written}: ${path} is not UTF-8`)
-  return bytes.toString()
+  return new TextDecoder().decode(bytes)
 }
 
 /**

@@ -1,8 +1,10 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, writeFileSync } from 'node:fs'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
+import { unencrypted } from '../../consensus/base/input.ts'
 import { makeDirectory } from '../../consensus/storage/files.ts'
 import { createCa, type Issued, issue, type Validity } from '../../consensus/tls/ca.ts'
+import { readPem } from '../../consensus/tls/certificate.ts'
 import { Exit } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
 import type { ParsedInput } from '../base/settings.ts'
@@ -28,7 +30,9 @@ export async function runCerts({ settings, positionals }: ParsedInput<typeof cer
       const all = [...new Set([...own, ...LOCAL])]
       // IPv6 addresses contain colons, which some systems do not allow in file names.
       const file = (own[0] as string).replaceAll(':', '-')
-      await pair(directory, file, () => issue(ca, { names: all, ...validFor(settings.days) }))
+      await pair(directory, file, () =>
+        issue({ ...ca, key: unencrypted(ca.key) }, { names: all, ...validFor(settings.days) }),
+      )
     }
     return Exit.done
   } catch (error) {
@@ -39,7 +43,7 @@ export async function runCerts({ settings, positionals }: ParsedInput<typeof cer
 
 /** The names and addresses of one machine. Throws an `EpaxosError` with code `configuration`. */
 function namesOf(machine: string): string[] {
-  const names = machine.split(',')
+  const names = machine.split(',').map((name) => name.trim())
   for (const [i, name] of names.entries()) {
     // The first name is also that of the files, so only the others may be wildcards.
     if (isIP(name) === 0 && !isHostName(i === 0 ? name : name.replace(/^\*\./, '')))
@@ -66,7 +70,7 @@ async function pair(directory: string, name: string, make: () => Promise<Issued>
   if (hasCert !== hasKey) throw new Error(`${hasCert ? cert : key} exists without ${hasCert ? key : cert}`)
   if (hasCert) {
     process.stdout.write(`kept     ${cert}  ${key}\n`)
-    return { cert: readFileSync(cert, 'latin1'), key: readFileSync(key, 'latin1') }
+    return { cert: readPem(cert, 'certificate'), key: readPem(key, 'key') }
   }
   const made = await make()
   writeFileSync(key, made.key, { mode: 0o600, flag: 'wx' })

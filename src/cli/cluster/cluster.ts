@@ -5,8 +5,10 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { makeDirectory } from '../../consensus/storage/files.ts'
 import { descriptorLimit, MIN_DESCRIPTORS } from '../../consensus/system/limits.ts'
 import { availableMemory } from '../../consensus/system/memory.ts'
+import { STANDARD_INPUT } from '../../consensus/tls/read-input.ts'
 import { CommandError } from '../../core/base/errors.ts'
 import { ReplicaExit } from '../../server/outcomes.ts'
+import { checkDataPath } from '../base/data-directory.ts'
 import { ask, caFor, type Target } from '../base/http.ts'
 import { Exit } from '../base/output.ts'
 import { whyTaken } from '../base/ports.ts'
@@ -37,6 +39,7 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
   if (descriptorLimit() < MIN_DESCRIPTORS) {
     throw configurationError(`too few file descriptors: ulimit -n must be at least ${MIN_DESCRIPTORS}`)
   }
+  checkDataPath(data, given.origins)
   await checkPorts(plan)
   makeDataDirectory(data)
 
@@ -140,6 +143,8 @@ function commonArgs({ secret: _, ...common }: ClusterPlan['common']): string[] {
   return Object.entries(common).flatMap(([name, value]) => {
     const { fallback } = replica.flags[name as keyof typeof common]
     if (value === undefined || String(value) === String(fallback)) return []
+    if (FILES.has(name) && value === STANDARD_INPUT)
+      throw configurationError(`--${flagName(name)} must be a file: several replicas cannot read standard input`)
     return [`--${flagName(name)}`, FILES.has(name) ? resolve(String(value)) : String(value)]
   })
 }

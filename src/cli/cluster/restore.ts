@@ -1,6 +1,8 @@
 import { type RestoreBackupOptions, restoreBackup } from '../../consensus/node/checkpoints/restore-backup.ts'
 import { backUpSurvivor, type MayBeLost } from '../../consensus/node/checkpoints/survivor.ts'
+import { STANDARD_INPUT } from '../../consensus/tls/read-input.ts'
 import { KeyValueStore } from '../../embedded/key-value-store.ts'
+import { checkDataPath } from '../base/data-directory.ts'
 import { Exit, listed, progressOf, reportFailure } from '../base/output.ts'
 import type { ParsedInput } from '../base/settings.ts'
 import { configurationError } from '../base/settings.ts'
@@ -19,6 +21,9 @@ export async function runRestore({
   // On the machine of the survivor, EPAXOS_DATA names its own directory.
   const data = fromSurvivor !== undefined && origins.get('data')?.written === 'EPAXOS_DATA' ? undefined : settings.data
   if (data === undefined && fromSurvivor === undefined) throw configurationError('--data is missing')
+  checkDataPath(data, origins)
+  if (file === STANDARD_INPUT && fromSurvivor !== undefined)
+    throw configurationError('--from-survivor creates FILE, and reports on standard output: name a file instead of -')
   if (skip.length > 0 && fromSurvivor === undefined) throw configurationError('--skip requires --from-survivor')
   if (data !== undefined && replicas === undefined) throw configurationError('--replicas is missing')
   if (data !== undefined && id === undefined) throw configurationError('--id is missing')

@@ -1,11 +1,10 @@
 import { randomBytes } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { CommandExit } from '../../server/outcomes.ts'
 import { credentialsOf } from '../../store/users/credentials.ts'
 import { ask, clientFlags, refused, reported, requestAndPrint, targetOf } from '../base/http.ts'
 import { aligned } from '../base/output.ts'
 import type { ParsedInput } from '../base/settings.ts'
-import { configurationError, list, text, toggle } from '../base/settings.ts'
+import { configurationError, list, readText, text, toggle } from '../base/settings.ts'
 
 export const users = {
   name: 'users',
@@ -15,7 +14,7 @@ export const users = {
   flags: {
     ...clientFlags,
     roles: list('ROLE[:PREFIX],…', 'roles of the user: read, write or admin, optionally limited to a key prefix'),
-    passwordFile: text('FILE', 'read the password from the first line of FILE; --password-file=- reads standard input'),
+    passwordFile: text('FILE', 'read the password from the first line of FILE; - is standard input'),
     keepPassword: toggle('change only the roles'),
     json: toggle('print the JSON response of GET /users'),
   },
@@ -73,19 +72,11 @@ async function userOf({
   return { body: JSON.stringify({ roles, salt, iterations, storedKey, serverKey }), generated }
 }
 
-const STANDARD_INPUT = 0
-
 function readPassword(file: string): string {
-  let bytes: Buffer
-  try {
-    bytes = readFileSync(file === '-' ? STANDARD_INPUT : file)
-  } catch (error) {
-    throw configurationError(`--password-file: ${(error as Error).message}`)
-  }
-  const [line = ''] = bytes.toString().split(/\r?\n/)
-  if (line === '' || line.includes('\uFFFD'))
-    throw configurationError(`--password-file ${file}: the first line is empty or not valid UTF-8`)
-  return line
+  const [line = ''] = readText(file, '--password-file').split(/\r?\n/)
+  if (line !== '' && line.trim() === line) return line
+  const why = line === '' ? 'the first line is empty' : 'the password starts or ends with whitespace'
+  throw configurationError(`--password-file ${file}: ${why}`)
 }
 
 interface Listed {

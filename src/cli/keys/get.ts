@@ -1,9 +1,10 @@
+import { isUtf8 } from 'node:buffer'
 import { ErrorCode } from '../../core/base/errors.ts'
 import { CommandExit } from '../../server/outcomes.ts'
 import { type KeyPage, keySummary, MAX_PAGE_ELEMENTS, rowsOf } from '../../tools/dashboard/key-page.ts'
 import { command } from '../base/command.ts'
 import { ask, clientFlags, jsonOf, keyPath, refused, reported, type Target, targetOf } from '../base/http.ts'
-import { shownText } from '../base/output.ts'
+import { quotedText, shownText } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
 import { integer, type Settings, text, toggle } from '../base/settings.ts'
 
@@ -28,9 +29,9 @@ export const get = command(
     summary: 'Prints the value of a key, or the elements of a collection.',
     flags,
     notes: [
-      'A string is printed as it is stored. A collection is printed as lines of tab-separated columns: text with',
-      'control characters as a JSON string, and data that is not UTF-8 as its length; --json prints everything.',
-      'On a terminal, the type, size and TTL follow on standard error.',
+      'A pipe or file receives a string as it is stored. A collection is printed as lines of tab-separated columns.',
+      'There and on a terminal, text with control characters is a JSON string, and data that is not UTF-8 is shown as',
+      'its length; --json prints all of an element. On a terminal, the type, size and TTL follow on standard error.',
       'Exit codes: 0 success, 1 not found, or the type changed during the read, 2 usage error, 3 no response, or',
       'output not writable, 4 no replica reachable, or request refused.',
     ].join('\n'),
@@ -68,9 +69,17 @@ async function printValue(target: Target, key: string, settings: GetSettings): P
   const hasSummary = process.stdout.isTTY && settings.newline
   // The value has been read, so the command succeeds even if the key or the replica is gone by now.
   const described = hasSummary ? await askForPage(target, key, 1).catch(() => null) : null
-  await write(Buffer.concat([response.body, Buffer.from(settings.newline ? '\n' : '')]))
+  const value = process.stdout.isTTY ? Buffer.from(forTerminal(Buffer.from(response.body))) : response.body
+  await write(Buffer.concat([value, Buffer.from(settings.newline ? '\n' : '')]))
   if (described?.status === 200) printSummary(jsonOf(target, described) as KeyPage)
   return CommandExit.done
+}
+
+/** Keeps a string from controlling the terminal. Tabs and newlines are harmless, so a document stays readable. */
+function forTerminal(value: Buffer): string {
+  if (!isUtf8(value)) return `(${value.length} bytes)`
+  const text = value.toString()
+  return /[^\P{Cc}\t\n]/u.test(text) ? quotedText(text) : text
 }
 
 async function printElements(target: Target, key: string, settings: GetSettings): Promise<number> {

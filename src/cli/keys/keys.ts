@@ -1,4 +1,5 @@
 import { createReadStream } from 'node:fs'
+import { STANDARD_INPUT } from '../../consensus/tls/read-input.ts'
 import { CommandExit } from '../../server/outcomes.ts'
 import { MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
 import { type CliCommand, command } from '../base/command.ts'
@@ -212,7 +213,7 @@ async function valueIn(file: string | undefined): Promise<Uint8Array> {
   const chunks: Buffer[] = []
   let length = 0
   try {
-    for await (const chunk of file === undefined ? process.stdin : createReadStream(file)) {
+    for await (const chunk of file === undefined || file === STANDARD_INPUT ? process.stdin : createReadStream(file)) {
       chunks.push(chunk)
       length += chunk.length
       if (length > MAX_VALUE_BYTES) break

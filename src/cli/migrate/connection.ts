@@ -104,8 +104,10 @@ export class RespConnection {
     })
     socket.on('error', (error) => connection.#end(error))
     try {
-      const name = decodeURIComponent(url.username) || (url.password === '' ? username : undefined)
-      const secret = decodeURIComponent(url.password) || password
+      let name = decodeURIComponent(url.username) || (url.password === '' ? username : undefined)
+      let secret = decodeURIComponent(url.password) || password
+      // As for redis-cli, redis://PASSWORD@HOST is a login, unless the password comes from elsewhere.
+      if (secret === undefined && url.username !== '') [name, secret] = [username, name]
       if (secret !== undefined) await connection.ask(['AUTH', ...(name ? [name] : []), secret])
       return connection
     } catch (error) {

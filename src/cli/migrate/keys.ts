@@ -1,5 +1,5 @@
 import { MAX_VALUE_BYTES } from '../../store/encoding/commands.ts'
-import { cut } from '../base/output.ts'
+import { cut, quotedText } from '../base/output.ts'
 import { type Ask, type Line, ReplyError, refusalOf } from './connection.ts'
 import { READERS, STRING_PIECE_BYTES } from './contents.ts'
 import { MAX_COUNT, type Pieces, sizeOf } from './pieces.ts'
@@ -109,5 +109,5 @@ export async function forEachKey(
 
 /** Names a key in a message. */
 export function keyText(database: number, key: Buffer): string {
-  return `database ${database}: ${JSON.stringify(cut(String(key), MAX_SHOWN))}`
+  return `database ${database}: ${quotedText(cut(String(key), MAX_SHOWN))}`
 }

@@ -1,4 +1,5 @@
 import { setImmediate as afterPendingEvents } from 'node:timers/promises'
+import { shownAddress } from '../../consensus/base/input.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/addresses.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import { requestsOf, UPGRADE_AFTER_MS } from '../../consensus/node/base/requests.ts'
@@ -16,6 +17,7 @@ import { serveClients } from '../../server/http/server.ts'
 import { ReplicaExit, replicaExit } from '../../server/outcomes.ts'
 import { type RedisServer, serveRedis } from '../../server/redis/index.ts'
 import { ShardMap } from '../../server/shards.ts'
+import { checkDataPath } from '../base/data-directory.ts'
 import { configurationError, defined, type ParsedInput, readSecret, secretPath, tlsOf } from '../base/settings.ts'
 import { endBy, Shutdown, STOP_GRACE_MS } from '../base/stop.ts'
 import type { replica as description } from '../definitions/commands.ts'
@@ -173,6 +175,7 @@ async function optionsOf(
   const identity = identityOf(given)
   if (client === undefined) throw configurationError('--client is missing: pass the HOST:PORT to listen on for clients')
   if (data === undefined && durability === 'fsync') throw configurationError('--data is missing')
+  checkDataPath(data, given.origins)
   const address = parseAddress(client)
   if (address.port === 0) throw configurationError('invalid --client: the port must not be 0')
   for (const origin of settings.allowedOrigins) checkOrigin(origin)
@@ -276,9 +279,10 @@ function advertisedRedis({ port }: Address, { advertise, client, tlsCert }: Addr
 
 /** Requires the form that browsers send, because it is compared with the `Origin` header. */
 function checkOrigin(text: string): void {
-  if (URL.canParse(text) && new URL(text).origin === text) return
+  if (URL.canParse(text) && new URL(text).origin === text.toLowerCase()) return
+  const got = shownAddress(text)
   throw configurationError(
-    `invalid --allowed-origins: must be an origin, such as https://example.org or http://localhost:8080, got ${text}`,
+    `invalid --allowed-origins: must be an origin, such as https://example.org or http://localhost:8080, got ${got}`,
   )
 }
 

@@ -21,7 +21,9 @@ export function assertNames(
   code: ErrorCode = ErrorCode.badCommand,
 ): void {
   const isObject = typeof given === 'object' && given !== null
-  const other = isObject ? Object.keys(given).find((name) => !names.includes(name)) : String(given)
+  // A string in place of the options is likely a secret.
+  const value = typeof given === 'string' && code === ErrorCode.configuration ? 'a string' : given
+  const other = isObject ? Object.keys(given).find((name) => !names.includes(name)) : String(value)
   if (other !== undefined) {
     throw new EpaxosError(code, `${what} accepts only the properties ${names.join(', ')}; got ${other}`)
   }

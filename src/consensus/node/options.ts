@@ -1,6 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { ClusterVersion } from '../../core/protocol/cluster-version.ts'
 import { MAX_REPLICAS } from '../../core/protocol/quorums.ts'
+import { shownAddress } from '../base/input.ts'
 import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import { assertNames } from '../execution/arguments.ts'
 import { instantiate } from '../execution/capabilities.ts'
@@ -311,12 +312,13 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   for (const [name, value] of Object.entries({ forwarding, ordered, workCredit }))
     check(typeof value === 'boolean', `invalid ${name}: must be true or false, got ${typeof value} ${value}`)
   const secret = checkedSecrets(options.secret)
-  const { tls = null, advertise = '' } = options
+  const { tls = null } = options
   if (tls !== null) assertNames('tls', tls, ['cert', 'key', 'ca'], ErrorCode.configuration)
   for (const part of ['cert', 'key', 'ca'] as const)
     check(tls === null || Boolean(tls[part]), `invalid tls: ${part} is missing`)
+  const advertise = options.advertise?.trim() ?? ''
   const wrongUrl = advertise === '' ? null : whyNotAdvertised(advertise)
-  check(wrongUrl === null, `invalid advertise URL: ${wrongUrl}, got ${advertise.slice(0, 300)}`)
+  check(wrongUrl === null, `invalid advertise URL: ${wrongUrl}, got ${shownAddress(advertise).slice(0, 300)}`)
   check(
     tls === null || !/^(http|ws):/i.test(advertise),
     `invalid advertise URL: must be https://… with TLS, got ${advertise}`,

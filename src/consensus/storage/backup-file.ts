@@ -1,6 +1,8 @@
-import { createHash, type Hash } from 'node:crypto'
+import { createHash, type Hash, randomUUID } from 'node:crypto'
 import { readSync } from 'node:fs'
-import { type FileHandle, open } from 'node:fs/promises'
+import { type FileHandle, open, unlink, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { readU32, writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { StoredVersions } from '../../core/protocol/cluster-version.ts'
@@ -130,14 +132,18 @@ export class BackupFile {
   }
 
   /**
-   * Reads the file and verifies every byte. The caller must close the result.
+   * Reads the file and verifies every byte. The caller must close the result. `-` is standard input, which is
+   * first copied to the temporary directory, because chunks are read again.
    *
    * @throws EpaxosError `not_a_backup`, `wrong_format`, `corrupt`, or `storage` if it cannot be read
    */
-  static async open(path: string, progress: Progress = () => {}): Promise<BackupFile> {
+  static async open(source: string, progress: Progress = () => {}): Promise<BackupFile> {
+    const isInput = source === '-'
+    const path = isInput ? 'standard input' : source
     let handle: FileHandle | null = null
     try {
-      handle = await open(path, 'r')
+      handle = await (isInput ? openTemporary() : open(path, 'r'))
+      if (isInput) await writeFile(handle, process.stdin)
       const stats = await handle.stat()
       if (!stats.isFile()) throw notBackup(path, 'is not a regular file')
       const scan = new Scan(path, handle, stats.size)
@@ -148,8 +154,8 @@ export class BackupFile {
       return file
     } catch (error) {
       await handle?.close()
-      if ((error as NodeJS.ErrnoException).code === 'ENOENT') throw notBackup(path, 'does not exist')
-      throw storageError(`failed to read ${path}`, error)
+      if (!isInput && (error as NodeJS.ErrnoException).code === 'ENOENT') throw notBackup(path, 'does not exist')
+      throw storageError(isInput ? `failed to copy ${path} to ${tmpdir()}` : `failed to read ${path}`, error)
     }
   }
 
@@ -168,6 +174,14 @@ export class BackupFile {
       throw storageError(`failed to read ${this.path}`, error)
     }
   }
+}
+
+/** Opens a file without a name, which disappears however the process ends. */
+async function openTemporary(): Promise<FileHandle> {
+  const path = join(tmpdir(), `epaxos-${randomUUID()}`)
+  const handle = await open(path, 'wx+', 0o600)
+  await unlink(path)
+  return handle
 }
 
 interface FileRange {

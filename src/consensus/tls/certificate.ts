@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto'
-import { readFileSync } from 'node:fs'
 import { EpaxosError } from '../../core/base/errors.ts'
+import { readInput } from './read-input.ts'
 
 /** The extended key usage of servers. */
 const SERVER = '1.3.6.1.5.5.7.3.1'
@@ -39,7 +39,7 @@ export function readPem(source: string, what: string): string {
   if (isPem(source)) return source
   let text: string
   try {
-    text = readFileSync(source, 'latin1')
+    text = new TextDecoder().decode(readInput(source))
   } catch (error) {
     throw new EpaxosError('configuration', `failed to read the ${what}: ${(error as Error).message}`)
   }

@@ -5,6 +5,7 @@ import { stat } from 'node:fs/promises'
 import { duplexPair } from 'node:stream'
 import { connect, createSecureContext, createServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
 import { EpaxosError } from '../../core/base/errors.ts'
+import { unencrypted } from '../base/input.ts'
 import { certificatesIn, isPem, readPem } from './certificate.ts'
 import { checkServerIdentity } from './host-check.ts'
 
@@ -143,7 +144,7 @@ function stampOf(found: readonly (Stats | undefined)[]): string {
 
 async function load(files: TlsFiles, host: string): Promise<Loaded> {
   const cert = readPem(files.cert, 'certificate')
-  const key = readPem(files.key, 'key')
+  const key = unencrypted(readPem(files.key, 'key'))
   const ca = readPem(files.ca, 'CA certificate')
   const chain = certificatesIn(cert, 'certificate')
   const caCertificates = certificatesIn(ca, 'CA certificate')

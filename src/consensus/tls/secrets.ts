@@ -3,6 +3,7 @@ import { scrypt } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { readInput, STANDARD_INPUT } from './read-input.ts'
 
 /** A shorter secret is refused: an empty one, from an unset variable, would authenticate anyone. */
 export const MIN_SECRET_BYTES = 8
@@ -62,10 +63,12 @@ export class SecretFile {
     const before = this.#text
     try {
       // A pipe can be read only once.
-      if (before !== null && !(await stat(this.#path)).isFile()) return false
-      const bytes = await readFile(this.#path)
+      const isInput = this.#path === STANDARD_INPUT
+      if (before !== null && (isInput || !(await stat(this.#path)).isFile())) return false
+      const bytes = isInput ? readInput(this.#path) : await readFile(this.#path)
       if (!isUtf8(bytes)) throw new Error('it is not UTF-8')
-      if (bytes.toString() !== before) await this.#use(bytes.toString())
+      const text = new TextDecoder().decode(bytes)
+      if (text !== before) await this.#use(text)
       this.refusal = null
     } catch (error) {
       this.refusal = (error as Error).message

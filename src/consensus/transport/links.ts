@@ -2,6 +2,7 @@ import { lookup } from 'node:dns/promises'
 import { type AddressInfo, isIP, isIPv6 } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { EpaxosError } from '../../core/base/errors.ts'
+import { shownAddress } from '../base/input.ts'
 import { accepts } from '../system/accepts.ts'
 import type { HostAddress, LookUp } from './resolver.ts'
 
@@ -23,11 +24,11 @@ export interface Address {
 
 /** Reads `HOST:PORT`, including `[IPV6]:PORT`. Throws an `EpaxosError` with code `configuration`. */
 export function parseAddress(text: string): Address {
-  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:/?#@[\]\\]+)):(\d{1,5})$/.exec(text)
+  const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^\s:/?#@[\]\\]+)):(\d{1,5})$/.exec(String(text).trim())
   const port = Number(match?.[3])
   const isBroken = match?.[1] !== undefined && !isIPv6(match[1])
   if (match === null || isBroken || port > 65535)
-    throw new EpaxosError('configuration', `invalid address: must be HOST:PORT, got ${text}`)
+    throw new EpaxosError('configuration', `invalid address: must be HOST:PORT, got ${shownAddress(text)}`)
   return { host: (match[1] ?? match[2]) as string, port }
 }
 
@@ -85,7 +86,7 @@ const OWN_NAME = '127.0.1.1'
  * other addresses, or the wildcard address if it has none.
  */
 export async function listeningHost(host: string, lookUp: LookUp = systemLookUp): Promise<string> {
-  if (isIP(host) !== 0 || host === 'localhost') return host
+  if (isIP(host) !== 0 || host.toLowerCase() === 'localhost') return host
   // If the name does not resolve, `listen` reports the error.
   const addresses = await lookUp(host).catch(() => [])
   const others = addresses.filter(({ address }) => address !== OWN_NAME)

@@ -61,7 +61,7 @@ export class Resolver {
    * continues nevertheless.
    */
   async addressesOf(host: string): Promise<readonly HostAddress[]> {
-    if (host === 'localhost') return LOCALHOST
+    if (host.toLowerCase() === 'localhost') return LOCALHOST
     const name = this.#nameOf(host)
     const wasPending = name.pending !== null
     name.pending ??= this.#refresh(host, name)

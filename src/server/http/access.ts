@@ -1,4 +1,5 @@
 import { isIP } from 'node:net'
+import { shown } from '../../consensus/base/input.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/addresses.ts'
 import type { Requests } from '../../consensus/node/base/requests.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -90,7 +91,10 @@ export class Access {
   #allow(text: string): void {
     const url = URL.canParse(text) ? new URL(text) : null
     if (url === null || url.origin === 'null')
-      throw new EpaxosError('configuration', `invalid origin: must be a URL such as https://example.org, got ${text}`)
+      throw new EpaxosError(
+        'configuration',
+        `invalid origin: must be a URL such as https://example.org, got ${shown(text)}`,
+      )
     this.#origins.add(url.origin)
     this.#hosts.add(url.hostname)
   }

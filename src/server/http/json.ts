@@ -20,6 +20,8 @@ import { checkedKey, malformed } from './request.ts'
 export type Fields = Readonly<Record<string, unknown>>
 
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+/** A byte order mark is part of a key or a value, but not of a body. */
+const bodyDecoder = new TextDecoder('utf-8', { fatal: true })
 
 /** Checks that `input` is an object with no fields other than `names`. */
 export function record(input: unknown, what: string, names: readonly string[]): Fields {
@@ -39,7 +41,7 @@ export function parseJson(body: Uint8Array, problem = 'invalid body: must be JSO
 
 function decoded(body: Uint8Array, problem: string): [value: unknown, text: string] {
   try {
-    const text = strictDecoder.decode(body)
+    const text = bodyDecoder.decode(body)
     return [JSON.parse(text), text]
   } catch {
     throw malformed(problem)

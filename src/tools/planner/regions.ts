@@ -36,7 +36,11 @@ export function regionTable(value: object): RegionTable {
     }
   }
   const table = roundTripMs as number[][]
-  const both = (from: number, to: number) => ((table[from]?.[to] as number) + (table[to]?.[from] as number)) / 2
+  const both = (from: number, to: number) => {
+    const [there, back] = [table[from]?.[to] as number, table[to]?.[from] as number]
+    // A zero stands for a direction that was not measured, as in a table with only one triangle.
+    return ((there || back) + (back || there)) / 2
+  }
   return { regions, roundTripMs: table.map((row, from) => row.map((_, to) => both(from, to))) }
 }
 

@@ -109,7 +109,7 @@ test('numbers below zero are arguments, and what follows -- is', () => {
 test('a value begins with a dash only where it cannot be taken for a flag', () => {
   refused(
     () => read(['--data', '--id', '1']),
-    /^--data requires a value; if the value starts with a dash, write --data=--id$/,
+    /^--data requires a value; if the value starts with a dash, write --data=VALUE$/,
   )
   refused(() => read(['--data', '-x']), /^--data requires a value/)
   assert.is(read(['--data=-x']).settings.data, '-x')

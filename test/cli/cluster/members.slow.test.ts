@@ -117,7 +117,7 @@ test('a usage error is 2, and sends no request', async () => {
     [['remove', '4294967295'], /an integer/],
     [['remove', '1', '2'], /unexpected argument 2/],
     [['replace', 'a:1', '1'], /must be HOST:PORT, got 1/],
-    [['replace', '1', 'a:1', 'x'], /unexpected argument x/],
+    [['replace', '1', 'a:1', 'x'], /too many arguments/],
     [['--force'], /--force requires add/],
   ]
   const cases = some('wrong command lines of members', all, 4)

@@ -54,6 +54,17 @@ inTerminal('a terminal shows one page, and the type, size and TTL', async () => 
     return (await new Cli(['-qec', line, '/dev/null'], {}, ['script']).exited()).stdout
   }
   assert.match(await screenOf('text'), /a\tb\r\n\(string, 3 bytes, /)
+  const strings = [
+    ['two\nlines', 'two\r\nlines'],
+    ['\x1b[2J', '"\\u001b[2J"'],
+    ['a\rb\x9b\x7f', '"a\\rb\\u009b\\u007f"'],
+    [Uint8Array.of(0x9b, 0xff), '(2 bytes)'],
+  ] as const
+  for (const [value, shown] of strings) {
+    await replicas.replica(0).put('raw', value)
+    assert.is((await screenOf('raw')).split('\r\n(string')[0], shown)
+    assert.is((await get('raw', '--no-newline')).stdout, Buffer.from(value).toString())
+  }
   assert.match(
     await screenOf('long'),
     /\n99\t99\r\n\(list, 2,500 elements, [\d.]+ KiB of memory, no TTL\)\r\n.*cursor 100/,

@@ -41,5 +41,5 @@ export function whyNotAdvertised(text: string): string | null {
 
 /** Whether `host` is a loopback address. */
 export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host)
+  return host.toLowerCase() === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host)
 }

@@ -1,0 +1,22 @@
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+
+/**
+ * Formats a rejected value for an error, with quotes if a part of it would be invisible. A URL with a login or a query
+ * is left out entirely: where the URL is invalid, there is no telling where its password ends.
+ */
+export function shown(value: string): string {
+  if (/@|\/.*[?#]/s.test(value)) return 'a value with @, ? or # (not shown: it may contain a password)'
+  return /^[!-~]+$/.test(value) ? value : JSON.stringify(value)
+}
+
+/** Like {@link shown}, for an address or a URL. It points out missing brackets. */
+export function shownAddress(text: string): string {
+  const isBare = /(^|\/\/|@)[\da-f]*:[\da-f]*:[\da-f:.]*(\/|$)/i.test(text)
+  return `${shown(text)}${isBare ? '; an IPv6 address needs brackets, as in [::1]:7000' : ''}`
+}
+
+/** Returns a private key in PEM. Throws an `EpaxosError` with code `configuration` if it needs a passphrase. */
+export function unencrypted(key: string): string {
+  if (!/(-----BEGIN |Proc-Type: 4,)ENCRYPTED/.test(key)) return key
+  throw new EpaxosError(ErrorCode.configuration, 'the key is encrypted: decrypt it with openssl pkey -in KEY -out NEW')
+}
