@@ -8,13 +8,13 @@ import { defined, type ParsedInput, readSecret } from './settings.ts'
  * `EpaxosError` with code `configuration`.
  */
 export async function clientOf(given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>): Promise<Client> {
-  const { url, ca, timeoutMs } = targetOf(given)
+  const { urls, ca, timeoutMs } = targetOf(given)
   const { user } = given.settings
   const secret = readSecret(given)
   const who = user === undefined ? { secret } : { user, password: secret }
   const tls = ca === undefined ? undefined : { ca }
   try {
-    return await connect(url, { ...defined({ ...who, tls }), requestTimeoutMs: timeoutMs })
+    return await connect(urls, { ...defined({ ...who, tls }), requestTimeoutMs: timeoutMs })
   } catch (error) {
     if (!(error instanceof EpaxosError) || error.code === ErrorCode.configuration) throw error
     throw new CommandError(error.code, 'refused', error.message)

@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { type ClientRequest, request as httpRequest, type IncomingMessage } from 'node:http'
 import { buffer } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
+import { shown, shownAddress } from '../../consensus/base/input.ts'
 import { readPem } from '../../consensus/tls/certificate.ts'
 import { checkServerIdentity } from '../../consensus/tls/host-check.ts'
 import { CommandError, ErrorCode, reasonOf } from '../../core/base/errors.ts'
@@ -17,12 +18,15 @@ import {
   secretFlags,
   text,
   tlsFlags,
+  urls,
 } from './settings.ts'
 
 /** The replica to send requests to, and how to connect to it. */
 export interface Target {
-  /** `http://HOST:PORT`. */
-  readonly url: string
+  /** `http://HOST:PORT`. After a failover, it is the replica that was used last. */
+  url: string
+  /** All replicas that may serve a request, in order of preference. Default: only `url`. */
+  readonly urls?: readonly string[]
   /** The shared secret, or `USER:PASSWORD`. */
   readonly secret?: string
   /** CA certificate for https, in PEM. Defaults to the system's CAs. */
@@ -40,6 +44,9 @@ type TimeoutPolicy = (target: Target, finished: AbortSignal) => Promise<never>
 const PROBE_INTERVAL_MS = 2000
 const MAX_FAILED_PROBES = 2
 
+/** Among several replicas, each has this long to respond before the next one is probed too. */
+const HEAD_START_MS = 500
+
 /** Statuses that a proxy returns when it cannot reach the replica. */
 const GONE: ReadonlySet<number> = new Set([502, 503, 504])
 
@@ -53,17 +60,56 @@ const fixedTimeout: TimeoutPolicy = async ({ timeoutMs }, finished) => {
 
 /** Timeout policy for long requests: waits as long as the replica responds to liveness probes. */
 export const whileAlive: TimeoutPolicy = async (target, finished) => {
-  const shortly: TimeoutPolicy = (target, responded) => fixedTimeout(target, AbortSignal.any([finished, responded]))
   for (let failed = 0; ;) {
     await pause(PROBE_INTERVAL_MS, undefined, { signal: finished })
-    const why = await ask(target, 'GET', '/livez', undefined, shortly).then(
-      // Any other status shows that the replica is reachable. A busy replica refuses the probe, but is alive.
-      ({ status, message, isRefusal }) => (GONE.has(status) && !isRefusal ? new Error(message) : null),
-      (error) => error as Error,
-    )
-    failed = why === null ? 0 : failed + 1
-    if (why !== null && failed === MAX_FAILED_PROBES) throw why
+    try {
+      await probe(target, finished)
+      failed = 0
+    } catch (error) {
+      if (++failed === MAX_FAILED_PROBES) throw error
+    }
   }
+}
+
+/** Rejects unless the replica shows that it is alive before the timeout, and before the signal is aborted. */
+async function probe(target: Target, signal: AbortSignal): Promise<void> {
+  const shortly: TimeoutPolicy = (target, responded) => fixedTimeout(target, AbortSignal.any([signal, responded]))
+  const { status, message, isRefusal } = await askOne(target, 'GET', '/livez', '', shortly)
+  // Any other status shows that the replica is reachable. A busy replica refuses the probe, but is alive.
+  if (GONE.has(status) && !isRefusal) throw new Error(`${target.url}: ${message}`)
+}
+
+/** Resolves with the first of the URLs that responds to a probe. Rejects with an `AggregateError`. */
+async function firstAlive(target: Target, urls: readonly string[]): Promise<string> {
+  const found = new AbortController()
+  const probes = urls.map(async (url, i) => {
+    await pause(i * HEAD_START_MS, undefined, { signal: found.signal })
+    await probe({ ...target, url }, found.signal)
+    return url
+  })
+  return await Promise.any(probes).finally(() => found.abort())
+}
+
+/**
+ * Tries each replica at most once, until `attempt` resolves. A write goes to another one only if it was certainly not
+ * applied, so each is probed first: at one that hangs, the outcome would be unknown. Rejects with a `CommandError`.
+ */
+async function failOver<T>(target: Target, writes: boolean, attempt: (one: Target) => Promise<T>): Promise<T> {
+  const left = new Set([target.url, ...(target.urls ?? [])])
+  if (left.size === 1) return await attempt(target)
+  const failures: Error[] = []
+  while (left.size > 0) {
+    try {
+      target.url = await firstAlive(target, [...left])
+      left.delete(target.url)
+      return await attempt({ ...target })
+    } catch (error) {
+      if (error instanceof AggregateError) left.clear()
+      else if (!(error instanceof CommandError) || (writes && error.outcome !== 'refused')) throw error
+      failures.push(...(error instanceof AggregateError ? error.errors : [error]))
+    }
+  }
+  throw new CommandError(ErrorCode.unreachable, 'refused', failures.map(({ message }) => message).join('; '))
 }
 
 /** Destroys the request when the timeout policy rejects. Returns a function that cancels the timeout. */
@@ -77,15 +123,34 @@ function limited(request: ClientRequest, target: Target, timeoutPolicy: TimeoutP
 }
 
 /**
- * Sends one HTTP request on a new connection. Resolves with the response, whatever its status. Rejects with a
- * `CommandError`: `refused` if the request certainly did not reach the replica, `unknown` otherwise.
+ * Sends an HTTP request on a new connection, and fails over if the target has several URLs. Resolves with the response,
+ * whatever its status. Rejects with a `CommandError`: `refused` if the request was certainly not applied, `unknown`
+ * otherwise.
  */
-export async function ask(
+export function ask(
   target: Target,
   method: string,
   path: string,
   body: string | Uint8Array = '',
   timeoutPolicy = fixedTimeout,
+): Promise<HttpResponse> {
+  const writes = method !== 'GET'
+  return failOver(target, writes, async (one) => {
+    const response = await askOne(one, method, path, body, timeoutPolicy)
+    const { status, isRefusal, code, message } = response
+    // `unreachable` is about a new member, not about this replica.
+    const isUnavailable = writes ? isRefusal && status === 503 && code !== ErrorCode.unreachable : GONE.has(status)
+    if (!isUnavailable || (target.urls?.length ?? 1) === 1) return response
+    throw new CommandError(ErrorCode.notReady, 'refused', `${one.url}: ${message}`)
+  })
+}
+
+async function askOne(
+  target: Target,
+  method: string,
+  path: string,
+  body: string | Uint8Array,
+  timeoutPolicy: TimeoutPolicy,
 ): Promise<HttpResponse> {
   const request = await requestTo(target, method, path, Buffer.byteLength(body))
   const connected = connectionOf(target, request)
@@ -102,19 +167,34 @@ export async function ask(
   }
 }
 
+interface StreamOptions {
+  readonly timeoutPolicy?: TimeoutPolicy
+  readonly stallMs?: number
+  readonly signal?: AbortSignal
+}
+
+type Body = AsyncGenerator<{ readonly bytes: Uint8Array; readonly ofBytes: number }, void, undefined>
+
 /**
- * Streams the response body of a GET. Throws a `CommandError` if the replica refuses the request, stalls, or sends an
- * incomplete body.
+ * Streams the response body of a GET, and fails over until its first bytes arrive. Throws a `CommandError` if the
+ * replica refuses the request, stalls, or sends an incomplete body.
  */
-export async function* bodyOf(
-  target: Target,
-  path: string,
-  {
-    timeoutPolicy = fixedTimeout,
-    stallMs,
-    signal,
-  }: { timeoutPolicy?: TimeoutPolicy; stallMs?: number; signal?: AbortSignal } = {},
-): AsyncGenerator<{ readonly bytes: Uint8Array; readonly ofBytes: number }, void, undefined> {
+export async function* bodyOf(target: Target, path: string, options: StreamOptions = {}): Body {
+  const { first, rest } = await failOver(target, false, async (one) => {
+    options.signal?.throwIfAborted()
+    const rest = bodyOfOne(one, path, options)
+    return { first: await rest.next(), rest }
+  })
+  try {
+    if (!first.done) yield first.value
+    yield* rest
+  } finally {
+    await rest.return()
+  }
+}
+
+async function* bodyOfOne(target: Target, path: string, options: StreamOptions): Body {
+  const { timeoutPolicy = fixedTimeout, stallMs, signal } = options
   const request = await requestTo(target, 'GET', path, 0, signal)
   const stopWaiting = limited(request, target, timeoutPolicy)
   try {
@@ -225,7 +305,7 @@ const DEFAULT_HOST = '127.0.0.1:7001'
 
 /** The flags of every command that sends HTTP requests to a replica. */
 export const clientFlags = {
-  url: text('URL', `URL of a replica (default http://${DEFAULT_HOST}, with --tls-ca https://)`),
+  url: urls(`URLs of replicas, tried in order (default http://${DEFAULT_HOST}, with --tls-ca https://)`),
   ...secretFlags,
   user: text('NAME', 'user name; the secret is the password'),
   tlsCa: tlsFlags.tlsCa,
@@ -233,16 +313,24 @@ export const clientFlags = {
 } as const
 
 /** Resolves the settings into a {@link Target}. Throws an `EpaxosError` with code `configuration`. */
-export function targetOf(given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>): Target {
+export function targetOf(
+  given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>,
+): Target & { urls: string[] } {
   const { tlsCa, user, timeoutMs } = given.settings
-  const { url = `${tlsCa === undefined ? 'http' : 'https'}://${DEFAULT_HOST}` } = given.settings
+  const [url = `${tlsCa === undefined ? 'http' : 'https'}://${DEFAULT_HOST}`, ...others] =
+    given.settings.url.map(httpUrl)
+  const urls = [url, ...others]
   const known = readSecret(given)
   if (user !== undefined && known === undefined)
     throw configurationError('--user needs a password: --secret-file, EPAXOS_SECRET')
   const secret = user === undefined ? known : `${user}:${known}`
-  if (!/^https?:\/\/[^/?#@\\\s]+\/?$/.test(url) || !URL.canParse(url))
-    throw configurationError(`invalid URL: must be http://HOST:PORT, got ${url}`)
-  return { url, timeoutMs, ...defined({ secret }), ...caFor([url], tlsCa) }
+  return { url, urls, timeoutMs, ...defined({ secret }), ...caFor(urls, tlsCa) }
+}
+
+function httpUrl(text: string): string {
+  if (/^https?:\/\/[^/?#@,\\\s]+\/?$/i.test(text) && URL.canParse(text)) return new URL(text).origin
+  const remedy = text.includes('@') ? '; pass a login with --user, and --secret-file or EPAXOS_SECRET' : ''
+  throw configurationError(`invalid URL: must be http://HOST:PORT, got ${shownAddress(text)}${remedy}`)
 }
 
 /**
@@ -253,7 +341,7 @@ export function caFor(urls: readonly string[], file: string | undefined): { read
   if (file === undefined) return {}
   const plain = urls.find((url) => !url.startsWith('https:'))
   if (plain !== undefined)
-    throw configurationError(`with --tls-ca (EPAXOS_TLS_CA) the URL must be https://…, got ${plain}`)
+    throw configurationError(`with --tls-ca (EPAXOS_TLS_CA) the URL must be https://…, got ${shown(plain)}`)
   return { ca: readPem(file, 'CA certificate') }
 }
 

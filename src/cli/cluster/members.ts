@@ -26,7 +26,7 @@ export const members = {
     'HOST:PORT is the peer address of the new replica. It must be waiting with an empty data directory, either',
     'because it was started with --join or because it lost its disk. Without HOST:PORT, `replace` uses the replica',
     "that is waiting at the old member's address.",
-    'The replica at --url coordinates the change. A majority of the old members commits it, and all members then',
+    'A replica of --url coordinates the change. A majority of the old members commits it, and all members then',
     'start the next epoch. The command returns once the new replica has received the state. Ids are never reused. A',
     'removed replica exits with code 5 once the others no longer need it: do not stop it earlier.',
     'Exit codes: 0 success, 1 invalid change, 2 usage error, 3 outcome unknown (check with `epaxos members`) or',

@@ -1,8 +1,8 @@
-import { secretFlags, text, tlsFlags, toggle } from '../base/settings.ts'
+import { secretFlags, text, tlsFlags, toggle, urls } from '../base/settings.ts'
 
 // The flags and help texts of the commands that copy keys between Redis and a cluster. They run in migrate/run.ts.
 
-const LOCAL_REPLICA = 'redis://127.0.0.1:6401'
+const LOCAL_REPLICA = ['redis://127.0.0.1:6401']
 
 const sharedFlags = {
   replace: toggle('overwrite keys that differ in the target'),
@@ -25,7 +25,7 @@ export const importing = {
   summary: 'Copies the keys of a running Redis server into a running cluster.',
   flags: {
     check: toggle('only list what the source uses that epaxos does not support; needs no cluster'),
-    to: text('URL', 'Redis address of a replica of the target cluster', LOCAL_REPLICA),
+    to: urls('Redis URLs of replicas of the target cluster, tried in order', LOCAL_REPLICA),
     ...sharedFlags,
   },
   notes: [
@@ -53,7 +53,7 @@ export const exporting = {
   usage: '<redis://HOST:PORT> [--from URL] [--replace] [--delete] [--gentle]',
   summary: 'Copies the keys of a running cluster to a Redis or Valkey server.',
   flags: {
-    from: text('URL', 'Redis address of a replica of the source cluster', LOCAL_REPLICA),
+    from: urls('Redis URLs of replicas of the source cluster, tried in order', LOCAL_REPLICA),
     ...sharedFlags,
   },
   notes: [

@@ -68,7 +68,7 @@ async function fetchAllStatuses(target: Target): Promise<Report[]> {
       }
       const timeoutMs = Math.min(target.timeoutMs, OTHERS_TIMEOUT_MS)
       try {
-        const status = await fetchStatus({ ...target, url: client, timeoutMs })
+        const status = await fetchStatus({ ...target, url: client, urls: [client], timeoutMs })
         if (status.clusterId === first.clusterId || status.clusterId === null) return status
         return { id, client, error: 'the replica at this URL belongs to another cluster' }
       } catch (error) {

@@ -82,7 +82,8 @@ export async function runPrompt(given: ParsedInput<typeof prompt.flags>, command
 /** Exports the prompt's settings as environment variables, so that they apply to all its commands. */
 function exportSettings(given: ParsedInput<typeof prompt.flags>): void {
   const secret = readSecret(given)
-  const { url, user, tlsCa, timeoutMs } = given.settings
+  const { user, tlsCa, timeoutMs } = given.settings
+  const url = given.settings.url.join() || undefined
   for (const [name, value] of Object.entries({ url, user, tlsCa, timeoutMs, secret, secretFile: undefined })) {
     if (value === undefined) delete process.env[variableName(name)]
     else process.env[variableName(name)] = String(value)

@@ -1,3 +1,4 @@
+import { shownAddress } from '../../consensus/base/input.ts'
 import { readPem } from '../../consensus/tls/certificate.ts'
 import { Exit, listed, mebibytes } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
@@ -8,6 +9,7 @@ import { tuneV8 } from '../replica/v8.ts'
 import { checkSource, type Findings } from './check.ts'
 import type { Login } from './connection.ts'
 import { Migration } from './migration.ts'
+import { Server } from './server.ts'
 import { Source } from './source.ts'
 import { Target } from './target.ts'
 import { Window } from './window.ts'
@@ -18,7 +20,8 @@ type ImportInput = ParsedInput<typeof importing.flags>
 type ExportInput = ParsedInput<typeof exporting.flags>
 
 interface Endpoint {
-  readonly url: URL
+  /** A server, or replicas of one cluster in order of preference. */
+  readonly urls: readonly URL[]
   readonly login: Login
 }
 
@@ -44,17 +47,17 @@ export async function runExport(given: ExportInput): Promise<number> {
   return await withSource(jobOf('export', given, given.settings.from), migrate)
 }
 
-function jobOf(name: Job['name'], given: ImportInput | ExportInput, clusterUrl: string): Job {
+function jobOf(name: Job['name'], given: ImportInput | ExportInput, clusterUrls: readonly string[]): Job {
   const { settings, positionals } = given
-  const redis = { url: urlOf(positionals[0] as string), login: defined({ password: process.env.REDISCLI_AUTH }) }
+  const redis = { urls: positionals.map(urlOf), login: defined({ password: process.env.REDISCLI_AUTH }) }
   const ca = settings.tlsCa === undefined ? undefined : readPem(settings.tlsCa, 'CA certificate')
   const login = defined({ ca, username: settings.user, password: readSecret(given) })
-  const cluster = { url: urlOf(clusterUrl), login }
+  const cluster = { urls: clusterUrls.map(urlOf), login }
   const [from, to] = name === 'import' ? [redis, cluster] : [cluster, redis]
-  const only = databaseOf(from.url)
-  if ((databaseOf(to.url) ?? only) !== only) {
+  const only = databaseOf(from)
+  if ((databaseOf(to) ?? only) !== only) {
     throw configurationError(
-      `cannot ${name} into another database: if the target URL ends with ${to.url.pathname}, so must the source URL`,
+      `cannot ${name} into another database: if the target URL ends with /${databaseOf(to)}, so must the source URL`,
     )
   }
   return { name, from, to, only, replace: settings.replace, delete: settings.delete, gentle: settings.gentle }
@@ -68,8 +71,9 @@ async function withSource(job: Job, action: typeof migrate): Promise<number> {
   const signal = stopSignal()
   const source = new Source()
   try {
-    await source.connect(from.url, from.login)
-    if (only !== null && !(await source.select(only))) throw new Error(`${from.url.host} has no database ${only}`)
+    const url = await firstReady(from)
+    await source.connect(url, from.login)
+    if (only !== null && !(await source.select(only))) throw new Error(`${url.host} has no database ${only}`)
     const isSuccess = await action(job, source, new Window(signal, job.gentle))
     if (signal.aborted) printError(`${name}: interrupted, so the result is incomplete: run it again`)
     return isSuccess && !signal.aborted ? Exit.done : Exit.failed
@@ -100,14 +104,16 @@ function findingsOf({ only }: Job, source: Source, window: Window, target?: Targ
 }
 
 async function migrate(job: Job, source: Source, window: Window): Promise<boolean> {
-  const { name, from, to, only } = job
-  const target = await Target.open(to.url, to.login)
+  const { name, to, only } = job
+  const url = await firstReady(to)
+  const target = await Target.open(url, to.login)
   let progress = () => 'checking the source'
   const timer = setInterval(() => printError(`${name}: ${progress()}`), PROGRESS_INTERVAL_MS)
   try {
     const { replicationId, databases, fields } = target.info
-    if (replicationId && source.shards.some(({ info }) => info.replicationId === replicationId)) {
-      throw new Error(`the source and the target are the same: ${from.url.host} and ${to.url.host} serve one data set`)
+    const same = source.shards.find(({ info }) => info.replicationId === replicationId)
+    if (replicationId && same !== undefined) {
+      throw new Error(`the source and the target are the same: ${same.server.name} and ${url.host} serve one data set`)
     }
     if (name === 'import') warn(await findingsOf(job, source, window, target), Number(fields.maxmemory ?? 0))
     const migration = new Migration(source, target, job, window)
@@ -134,15 +140,46 @@ function warn({ warnings, bytes }: Findings, limitBytes: number): void {
   }
 }
 
-function urlOf(text: string): URL {
-  if (!/^rediss?:\/\/[^/?#]+(\/\d*)?$/.test(text) || !URL.canParse(text)) {
-    throw configurationError(`invalid URL: must be redis://HOST:PORT, got ${text.replace(/\/\/.*@/, '//…@')}`)
+/** Chooses the server for the whole run. Rejects with the reason of each if there are several, and none is ready. */
+async function firstReady({ urls, login }: Endpoint): Promise<URL> {
+  if (urls.length === 1) return urls[0] as URL
+  const reasons: string[] = []
+  for (const url of urls) {
+    try {
+      const server = await Server.open(url, login)
+      await server.inspect().finally(() => server.close())
+      return url
+    } catch (error) {
+      reasons.push((error as Error).message)
+    }
   }
-  if (/%(?![\da-f]{2})/i.test(text)) throw configurationError('a percent sign in a URL must be written as %25')
-  return new URL(text)
+  throw new Error(reasons.join('; '))
 }
 
-/** The database that a URL names; null for none. */
-function databaseOf({ pathname }: URL): number | null {
-  return pathname.length > 1 ? Number(pathname.slice(1)) : null
+function urlOf(given: string): URL {
+  const text = given.trim()
+  const [, login = '', rest = ''] = /^rediss?:\/\/(.*@)?(.*)$/is.exec(text) ?? []
+  if (!isEncoded(login)) {
+    throw configurationError('invalid URL: percent-encode its password: / as %2F, # as %23, ? as %3F, and % as %25')
+  }
+  if (/^[^/?#,]+(\/\d*)?$/.test(rest) && URL.canParse(text)) return new URL(text)
+  throw configurationError(`invalid URL: must be redis://HOST:PORT, got ${shownAddress(text.replace(login, ''))}`)
+}
+
+function isEncoded(login: string): boolean {
+  try {
+    decodeURIComponent(login)
+    return !/[/?#]/.test(login)
+  } catch {
+    return false
+  }
+}
+
+/** The database that the URLs name; null for none. */
+function databaseOf({ urls }: Endpoint): number | null {
+  const [database = null, ...others] = urls.map(({ pathname }) =>
+    pathname.length > 1 ? Number(pathname.slice(1)) : null,
+  )
+  if (others.every((other) => other === database)) return database
+  throw configurationError('all URLs of the cluster must end with the same database')
 }
