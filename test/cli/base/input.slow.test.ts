@@ -17,7 +17,7 @@ import { until } from '../../support/until.ts'
 
 const test = suite('input as people type it')
 const BOM = '\uFEFF'
-const SECRET = 'hunter2/#?%,x'
+const SECRET = 'sesame7/#?%,x'
 const TABLE = '{"regions": ["a", "b", "c"], "roundTripMs": [[1, 40, 90], [40, 1, 50], [90, 50, 1]]}'
 let replicas: Replicas
 let redis: RedisServer
@@ -49,7 +49,7 @@ async function succeeds(running: Promise<CliResult>, output = /^/): Promise<void
 async function refused(running: Promise<CliResult>, message: RegExp): Promise<void> {
   const { code, stderr } = await running
   assert.match(stderr, message)
-  assert.not.match(stderr, 'hunter2')
+  assert.not.match(stderr, 'sesame7')
   assert.is(code, 2)
 }
 
@@ -64,34 +64,34 @@ async function replica(args: string[], options: CliOptions, host = '127.0.0.1', 
 
 test('no error prints a password', async () => {
   await withFolder(async (cwd) => {
-    const configs = ['{"secret": hunter2}', `{"secret": 'hunter2'}`, 'hunter2', '{"secret": "hunter2",}']
+    const configs = ['{"secret": sesame7}', `{"secret": 'sesame7'}`, 'sesame7', '{"secret": "sesame7",}']
     for (const config of configs) {
       writeFileSync(join(cwd, 'config'), config)
       await refused(shell(cwd, 'epaxos status --config config'), /config is not valid JSON/)
     }
     const lines = {
-      [`status --url http://ann:hunter2@${nowhere}`]: /--user.*EPAXOS_SECRET/,
-      [`lock l --url http://ann:hunter2,x@${nowhere} -- true`]: /--user/,
-      [`status --url ${nowhere}/?password=hunter2`]: /invalid URL/,
-      [`bench --tls-ca ca --url http://ann:hunter2@${nowhere}`]: /https/,
-      'status --secret=hunter2': /unknown option '--secret=…'/,
-      'status -phunter2': /unknown option '-p…'/,
-      "status '--password hunter2'": /unknown option '--password…'/,
-      '--password=hunter2 status': /unknown option/,
-      'status --user --password=hunter2': /--user requires a value/,
-      'users add ann hunter2': /too many arguments/,
-      [`redis://:hunter2@${nowhere}`]: /unknown command/,
-      [`members add ann:hunter2@${nowhere}`]: /invalid address/,
+      [`status --url http://ann:sesame7@${nowhere}`]: /--user.*EPAXOS_SECRET/,
+      [`lock l --url http://ann:sesame7,x@${nowhere} -- true`]: /--user/,
+      [`status --url ${nowhere}/?password=sesame7`]: /invalid URL/,
+      [`bench --tls-ca ca --url http://ann:sesame7@${nowhere}`]: /https/,
+      'status --secret=sesame7': /unknown option '--secret=…'/,
+      'status -psesame7': /unknown option '-p…'/,
+      "status '--password sesame7'": /unknown option '--password…'/,
+      '--password=sesame7 status': /unknown option/,
+      'status --user --password=sesame7': /--user requires a value/,
+      'users add ann sesame7': /too many arguments/,
+      [`redis://:sesame7@${nowhere}`]: /unknown command/,
+      [`members add ann:sesame7@${nowhere}`]: /invalid address/,
     }
     for (const [line, message] of Object.entries(lines)) await refused(shell(cwd, `epaxos ${line}`), message)
     for (const flag of ['--advertise', '--allowed-origins']) {
-      await refused((await replica(['--data', 'd', flag, `http://ann:hunter2@${nowhere}`], { cwd })).ended(), /invalid/)
+      await refused((await replica(['--data', 'd', flag, `http://ann:sesame7@${nowhere}`], { cwd })).ended(), /invalid/)
     }
   })
-  for (const url of [`redis://:hunter2@${nowhere}`, `ws://ann:hunter2/x@${nowhere}`, `${nowhere}/?secret=hunter2`]) {
-    await rejects(connect(url), ['configuration', /^(?!.*hunter2)invalid replica URL/])
+  for (const url of [`redis://:sesame7@${nowhere}`, `ws://ann:sesame7/x@${nowhere}`, `${nowhere}/?secret=sesame7`]) {
+    await rejects(connect(url), ['configuration', /^(?!.*sesame7)invalid replica URL/])
   }
-  await rejects(connect(replicas.url(0), 'hunter2' as never), ['configuration', /got a string$/])
+  await rejects(connect(replicas.url(0), 'sesame7' as never), ['configuration', /got a string$/])
 })
 
 test('a BOM in a config, regions, secret or password file, or in a JSON body, is ignored', async () => {
@@ -139,7 +139,7 @@ test('a BOM in the files of TLS is ignored, and an encrypted key is named as the
 
 test('a password with whitespace at an end is refused', async () => {
   await withFolder(async (cwd) => {
-    for (const password of ['hunter2 \n', ' hunter2', 'hunter2\t\r\n', 'hunter2\u00a0']) {
+    for (const password of ['sesame7 \n', ' sesame7', 'sesame7\t\r\n', 'sesame7\u00a0']) {
       writeFileSync(join(cwd, 'password'), password)
       const adding = shell(cwd, 'epaxos users add bob --roles admin --password-file password')
       await refused(adding, /password starts or ends with whitespace/)
@@ -162,7 +162,7 @@ test('spaces and a CR around an address, a URL or an element of a list are ignor
 })
 
 test('an IPv6 address without brackets is named as the cause', async () => {
-  const lines = ['members add ::1:7100', 'status --url http://::1:7001', 'import redis://:hunter2@::1:6379 --check']
+  const lines = ['members add ::1:7100', 'status --url http://::1:7001', 'import redis://:sesame7@::1:6379 --check']
   await withFolder(async (cwd) => {
     for (const line of lines) await refused(shell(cwd, `epaxos ${line}`), /IPv6 address needs brackets/)
   })
@@ -226,7 +226,7 @@ test('- is standard input wherever a file is read', async () => {
 
 test('a Redis URL says what to encode, and a lone name in it is the password', async () => {
   const check = (login: string) => runCli(['import', `redis://${login}@127.0.0.1:${redis.port}\r`, '--check'])
-  for (const password of ['hunter2/x', 'hunter2#', 'hunter2?', 'hunter2%', 'hunter2%ab']) {
+  for (const password of ['sesame7/x', 'sesame7#', 'sesame7?', 'sesame7%', 'sesame7%ab']) {
     await refused(check(`:${password}`), /percent-encode.*%2F/)
   }
   for (const user of ['', ':', 'default:'])

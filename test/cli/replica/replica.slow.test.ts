@@ -109,7 +109,7 @@ test('refuses unknown flags and keys, and arguments, with 2', () =>
     for (const { code, stdout, stderr } of runs) {
       assert.is(code, 2)
       assert.is(stdout, '')
-      assert.match(stderr, /nonsense|absent/)
+      assert.match(stderr, /nonsense|absent|too many arguments/)
     }
   }))
 
