@@ -18,6 +18,9 @@ export const BLOCKER_WORK = 1 << 14
 /**
  * Computes dependencies and the execution order (protocol.md §2, §4, §6), without I/O.
  *
+ * Respond to a client once {@link execute} has returned its instance, not at its commit. Unlike the EPaxos paper, the
+ * engine has no sequence numbers, so an instance that is proposed after the commit of another can still execute first.
+ *
  * Instances may arrive in any order, but the payload of each must be indexed before its commit, unless that is a no-op.
  * Payloads and outcomes never change, so duplicates are ignored. A method throws a `RangeError`, and changes nothing,
  * if a commit precedes its payload, or if a row, slot, vector or footprint is out of range.
@@ -54,7 +57,10 @@ export interface Engine {
    */
   writersBeyond(keys: Uint32Array, beyond: Vector): Float64Array
 
-  /** Marks the instance as committed with `deps`, or as a no-op (`null`). Nothing executes before {@link execute}. */
+  /**
+   * Marks the instance as committed with `deps`, or as a no-op (`null`). Do not acknowledge it yet: its place in the
+   * order is open until {@link execute} returns it.
+   */
   commit(row: number, slot: number, deps: Vector | null): void
 
   /**

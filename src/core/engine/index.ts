@@ -13,6 +13,8 @@
  * engine.execute()                                     // [1, 0, 1]: a component of one, row 0, slot 1
  * engine.truncate([1, 0, 0])                           // once it has executed everywhere
  * ```
+ *
+ * Respond to a client after the execution of its instance, not at its commit: see {@link Engine}.
  */
 export { byInstance, type Engine, type InstanceId, type Vector } from './engine.ts'
 export {
