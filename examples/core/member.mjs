@@ -1,10 +1,11 @@
 // One of three members of a key-value store on `epaxos/core`, with TCP as its network and LMDB as its disk.
 //
-//   node examples/core/member.mjs ID [FIRST_PORT] [DIRECTORY]      (once each for the IDs 0, 1 and 2)
+//   node examples/core/member.mjs ID [FIRST_PORT] [DIRECTORY] --bootstrap      (once each for the IDs 0, 1 and 2)
 //   curl -X PUT -d hello http://127.0.0.1:7201/greeting
 //   curl http://127.0.0.1:7202/greeting
 //
-// Each member stores its log in DIRECTORY/ID. If that is lost or corrupt, delete it, and start with --rejoin.
+// Only the first start has --bootstrap. Each member stores its log in DIRECTORY/ID. If that is lost or corrupt, delete
+// it, and start with --rejoin.
 import { once } from 'node:events'
 import { createServer as createHttpServer } from 'node:http'
 import { connect, createServer } from 'node:net'
@@ -16,7 +17,8 @@ import { open } from 'lmdb'
 
 const MEMBERS = 3
 const HOST = '127.0.0.1'
-const { positionals, values: flags } = parseArgs({ allowPositionals: true, options: { rejoin: { type: 'boolean' } } })
+const options = { bootstrap: { type: 'boolean' }, rejoin: { type: 'boolean' } }
+const { positionals, values: flags } = parseArgs({ allowPositionals: true, options })
 const id = Number(positionals[0])
 const [firstPort = 7201, directory = 'data/core'] = positionals.slice(1)
 const httpPort = Number(firstPort) + id
@@ -36,6 +38,7 @@ const node = new RawNode({
   id,
   engine,
   records: log.getRange().map(({ value }) => value),
+  bootstrap: flags.bootstrap,
   rejoin: flags.rejoin,
   clock: () => performance.now(),
   logBytes: 1 << 20,

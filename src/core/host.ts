@@ -12,6 +12,12 @@ export interface RawNodeOptions {
   /** The bytes of all durable records that are not truncated, in order; none at the first start. */
   readonly records: Iterable<Uint8Array>
   /**
+   * Declares that this member has never stored a record, because the cluster is new. A member without records needs
+   * either this or {@link rejoin}, and one with records refuses it. Never derive it from an empty log: a member that has
+   * lost its records would vote again, and can lose acknowledged commands.
+   */
+  readonly bootstrap?: boolean | undefined
+  /**
    * Set it from the first start after a loss of records, until `status.isRejoining` is false. A member without
    * records then counts as down until a majority has admitted it. A member with any records ignores the option.
    */

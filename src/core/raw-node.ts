@@ -117,6 +117,7 @@ export class RawNode {
     this.#codec = new PacketCodec(cluster, engine.replicas, id)
     this.#startMs = clock()
     const log = sinceLastSnapshot(Array.from(records, (bytes) => this.#codec.decode(bytes, 'record')))
+    checkStart(options, log.length > 0)
     this.#lastRecord = this.#takenRecord = log.at(-1)?.number ?? 0
     if (options.rejoin === true && log.length === 0) this.#firstEpoch = Number.POSITIVE_INFINITY
     let parts = this.#emptyEpoch(0)
@@ -527,6 +528,7 @@ function checkOptions(options: RawNodeOptions): void {
     logBytes = 1,
     backlogBytes = 1,
     outageMs = 1,
+    bootstrap = false,
     rejoin = false,
     ...unknown
   } = { ...options }
@@ -543,7 +545,17 @@ function checkOptions(options: RawNodeOptions): void {
   check('logBytes', typeof logBytes === 'number' && logBytes > 0, 'a positive number')
   check('backlogBytes', typeof backlogBytes === 'number' && backlogBytes > 0, 'a positive number')
   check('outageMs', typeof outageMs === 'number' && outageMs > 0, 'a positive number')
+  check('bootstrap', typeof bootstrap === 'boolean', 'true or false')
   check('rejoin', rejoin === false || (rejoin === true && engine.replicas > 2), 'false, or true with 3 or more members')
+}
+
+/** Only the host knows whether an empty log is new or lost. */
+function checkStart({ id, bootstrap = false, rejoin = false }: RawNodeOptions, hasRecords: boolean): void {
+  if (hasRecords ? !bootstrap : bootstrap !== rejoin) return
+  const why = hasRecords
+    ? 'has records: set bootstrap only at the first start of a new cluster'
+    : 'has no records: set either bootstrap, at the first start of a new cluster, or rejoin, after a loss of its disk'
+  throw new EpaxosError(ErrorCode.configuration, `member ${id} ${why}`)
 }
 
 function invalid(code: ErrorCode, name: string, rule: string, value: unknown): EpaxosError {

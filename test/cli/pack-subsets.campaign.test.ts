@@ -94,7 +94,9 @@ test('with lmdb, epaxos-core runs examples/core/member.mjs', () =>
     copyExamples(project)
     addPackage(project, 'lmdb')
     const port = await reservePortRange(6)
-    const members = ['0', '1', '2'].map((id) => new Cli([id, `${port}`], { cwd: project }, [NODE, 'core/member.mjs']))
+    const members = ['0', '1', '2'].map(
+      (id) => new Cli([id, `${port}`, '--bootstrap'], { cwd: project }, [NODE, 'core/member.mjs']),
+    )
     await Promise.all(members.map((member) => member.says(/http:/)))
     const put = () => fetch(`http://127.0.0.1:${port}/greeting`, { method: 'PUT', body: 'hello' })
     await until(async () => (await put()).ok, 'a write')

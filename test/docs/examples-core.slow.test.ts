@@ -44,7 +44,7 @@ async function startMembers(folder: string) {
   const port = await reservePortRange(6)
   const members: ChildProcess[] = []
   /** The flags of the next starts. */
-  const flags: string[] = []
+  const flags = ['--bootstrap']
   const up = async (id: number) => {
     members[id] = await start('member.mjs', id, port, folder, ...flags)
   }
@@ -54,6 +54,9 @@ async function startMembers(folder: string) {
       .then((response) => response.text().then((text) => (response.ok ? text : null)))
       .catch(() => null)
   await Promise.all(IDS.map(up))
+  // A member that has acknowledged a write has stored its first record.
+  for (const id of IDS) await until(async () => (await call(id, 'first', '')) !== null, 'a first write')
+  flags.length = 0
   return { members, flags, up, call }
 }
 
@@ -114,27 +117,34 @@ test('the log and the memory of member.mjs stay bounded while a member is down, 
     await Promise.all(members.slice(1).map(kill))
   }))
 
-requiring(test, 'chromium')('three Web Workers count, without one member and after a reload', async () => {
-  const port = await reservePortRange(1)
-  await start('browser/serve.mjs', port)
-  await withPage(async (page) => {
-    const member = (id: number) => page.getByRole('group', { name: `member ${id}` })
-    const shown = (counts: string) =>
-      until(async () => (await page.locator('output').allTextContents()).join(' ') === counts, counts)
-    await page.goto(`http://127.0.0.1:${port}/`)
-    for (const id of IDS) await member(id).getByRole('button').click()
-    await shown('3 3 3')
-    await member(0).getByLabel('running').uncheck()
-    // These exceed the backlog, so the member needs a snapshot.
-    await member(1).getByRole('button').click({ clickCount: 40 })
-    await shown('down 43 43')
-    await member(0).getByLabel('running').check()
-    await shown('43 43 43')
-    await page.reload()
-    await shown('43 43 43')
-    await member(0).getByRole('button').click()
-    await shown('44 44 44')
-  })
-})
+requiring(test, 'chromium')(
+  'three Web Workers count, without one member, after a reload, and after the loss of a database',
+  async () => {
+    const port = await reservePortRange(1)
+    await start('browser/serve.mjs', port)
+    await withPage(async (page) => {
+      const member = (id: number) => page.getByRole('group', { name: `member ${id}` })
+      const shown = (counts: string) =>
+        until(async () => (await page.locator('output').allTextContents()).join(' ') === counts, counts)
+      await page.goto(`http://127.0.0.1:${port}/`)
+      for (const id of IDS) await member(id).getByRole('button').click()
+      await shown('3 3 3')
+      await member(0).getByLabel('running').uncheck()
+      // These exceed the backlog, so the member needs a snapshot.
+      await member(1).getByRole('button').click({ clickCount: 40 })
+      await shown('down 43 43')
+      await member(0).getByLabel('running').check()
+      await shown('43 43 43')
+      await page.reload()
+      await shown('43 43 43')
+      await member(0).getByRole('button').click()
+      await shown('44 44 44')
+      await member(2).getByLabel('running').uncheck()
+      await page.evaluate(`new Promise((done) => { indexedDB.deleteDatabase('member-2').onsuccess = () => done() })`)
+      await page.reload()
+      await shown('44 44 44')
+    })
+  },
+)
 
 test.run()

@@ -15,7 +15,8 @@ export class RawNodes {
     this.#logs = logs
     this.nodes = logs.map((log, id) => {
       const records = Object.values(log).map((record) => Buffer.from(record, 'base64'))
-      return new RawNode({ cluster: 'stored', id, engine: new ReferenceEngine(3), records, clock: () => this.#nowMs })
+      const options = { cluster: 'stored', id, engine: new ReferenceEngine(3), records, clock: () => this.#nowMs }
+      return new RawNode(records.length === 0 ? { ...options, bootstrap: true } : options)
     })
   }
 

@@ -1,7 +1,7 @@
 // One of three members of a replicated counter, with BroadcastChannel as its network and IndexedDB as its disk.
 import { loadEngine, RawNode } from 'epaxos/core'
 
-const id = Number(self.name)
+const { id, bootstrap } = JSON.parse(self.name)
 
 // Two members must never share an ID, so the workers of a second tab wait here until the first one closes.
 await new Promise((locked) => navigator.locks.request(`member-${id}`, () => new Promise(() => locked())))
@@ -33,6 +33,8 @@ const node = new RawNode({
   id,
   engine: await loadEngine({ replicas: 3 }),
   records: await resultOf(log().getAll()),
+  bootstrap,
+  rejoin: !bootstrap,
   clock: () => performance.now(),
   // The limits are tiny, so that a few clicks cause a snapshot.
   logBytes: 4096,

@@ -106,7 +106,7 @@ export class Host {
   log: { readonly number: number; readonly bytes: Uint8Array }[] = []
   /** The last record that was reported as durable. */
   durable = 0
-  /** The option for the next starts. */
+  /** The option for the next starts. Without it, a start without records bootstraps, even after an erasure. */
   rejoin = false
   /** How often its disk was erased. */
   erasures = 0
@@ -133,7 +133,8 @@ export class Host {
     const { time, random, limits } = this.#cluster
     const records = this.log.map(({ bytes }) => bytes)
     const options = { cluster: 'test', id: this.id, engine: this.#engine, records, random: random.next }
-    this.node = new RawNode({ ...options, ...limits, rejoin: this.rejoin, clock: () => time.nowMs })
+    const start = { bootstrap: records.length === 0 && !this.rejoin, rejoin: this.rejoin }
+    this.node = new RawNode({ ...options, ...limits, ...start, clock: () => time.nowMs })
     this.state = {}
     this.#applied.clear()
     this.#startedMs = this.#diskMs = time.nowMs

@@ -18,7 +18,8 @@ const COMMAND = Uint8Array.of(7)
 
 function nodeOf(members: number, options: Partial<RawNodeOptions> = {}): RawNode {
   const engine = new ReferenceEngine(members)
-  return new RawNode({ cluster: 'test', id: 0, engine, records: [], clock: () => 0, ...options })
+  const bootstrap = !('records' in options)
+  return new RawNode({ cluster: 'test', id: 0, engine, records: [], bootstrap, clock: () => 0, ...options })
 }
 
 /** Returns all effects of a node whose disk is synchronous, and whose state is one byte. */
@@ -216,6 +217,7 @@ test('invalid requests and options get a coded error, and change nothing', () =>
     backlogBytes: '1',
     outageMs: 0,
     rejoin: true,
+    bootstrap: 'yes',
     members: 3,
   }))
     throws(() => nodeOf(1, { engine, [name]: value }), ['configuration', new RegExp(name)])
@@ -253,6 +255,19 @@ test('an invalid message gets a coded error, and changes nothing', () => {
   assert.equal([drain(node), node.status.hasQuorum], [[], false])
   node.receive(heartbeat)
   assert.ok(node.status.hasQuorum)
+})
+
+test('a start without records needs either bootstrap or rejoin, and bootstrap cannot stay on', () => {
+  const engine = new ReferenceEngine(3)
+  const node = nodeOf(3, { engine })
+  const records = bytesOf(drain(node), 'persist')
+  for (const options of [{}, { rejoin: false }, { bootstrap: false }, { bootstrap: true, rejoin: true }])
+    throws(() => nodeOf(3, { engine, records: [].values(), ...options }), ['configuration', /bootstrap.* rejoin/])
+  throws(() => nodeOf(1, { records: [] }), ['configuration', /no records/])
+  throws(() => nodeOf(3, { engine, records, bootstrap: true }), ['configuration', /has records: .*first start/])
+  assert.equal(drain(node), [], 'a refused start does not take the engine')
+  assert.ok(nodeOf(3, { records: [], rejoin: true }).status.isRejoining)
+  for (const rejoin of [false, true]) assert.not.ok(nodeOf(3, { records, rejoin }).status.isRejoining)
 })
 
 test('a start refuses records that are missing, reordered, corrupt or foreign', () => {
