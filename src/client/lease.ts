@@ -47,10 +47,13 @@ export interface LeaseStore {
 const EARLY_MS = 200
 
 /**
- * The lease assumes that the clock of this client is slower than the agreed time by at most this fraction. A clock that
- * is slewed faster than that breaks the assumption, and the client cannot detect it (docs/consistency.md, Locks).
+ * The lease assumes that the clock of this client is slower than the agreed time by at most this fraction: a time daemon
+ * may slew it by 10 %, which the client cannot detect, and it drifts by 0.1 % (docs/consistency.md, Locks).
  */
-const DRIFT = 0.001
+const DRIFT = 0.101
+
+/** With this many renewals per TTL, each has about 70 % of the TTL to succeed. */
+const RENEWALS = 5
 
 /** The keys of a lock or election. The last segment names the role of the key, so no two names share a key. */
 export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
@@ -125,7 +128,7 @@ export class Lease {
     this.#age = this.leftMs > 0 ? new Elapsed(claim.runtime) : null
     this.signal = withAbortCheck(this.#loss.signal, () => this.#checkExpiry())
     this.#expiry = this.#untilExpiry()
-    this.#renewal = claim.runtime.after(claim.ttlMs / 3, () => this.#renew())
+    this.#renewal = claim.runtime.after(claim.ttlMs / RENEWALS, () => this.#renew())
   }
 
   /** Whether this client certainly holds the lock right now. */
@@ -183,7 +186,7 @@ export class Lease {
     const key = keys.holder
     const since = new Elapsed(runtime)
     // Schedule the next renewal now, because this response may never arrive.
-    this.#renewal = runtime.after(ttlMs / 3, () => this.#renew())
+    this.#renewal = runtime.after(ttlMs / RENEWALS, () => this.#renew())
     try {
       const { succeeded } = await store.transaction({
         if: [{ key, equals: value }],

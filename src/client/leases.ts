@@ -13,7 +13,7 @@ export type { Lease } from './lease.ts'
 export interface LockOptions {
   /**
    * The TTL of the lock in ms: the longest that others wait if this process dies or pauses. From 1,000 to 86,400,000;
-   * default 10,000. The lock is renewed every third of its TTL.
+   * default 10,000. The lock is renewed every fifth of its TTL.
    */
   readonly ttlMs?: number
   /** Rejects with code `held` after waiting this many ms; 0 does not wait. By default there is no limit. */

@@ -1,9 +1,10 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { signalFor } from '../../src/cli/keys/lock.ts'
 import { Elapsed, Lease, type LeaseStore, leaseKeys } from '../../src/client/lease.ts'
 import { Leases } from '../../src/client/leases.ts'
-import { systemRuntime, type Timer } from '../../src/consensus/base/runtime.ts'
+import { type Runtime, systemRuntime, type Timer } from '../../src/consensus/base/runtime.ts'
 import type { TransactionResponse } from '../../src/store/encoding/calls.ts'
 import type { Transaction } from '../../src/store/encoding/commands.ts'
 import { SimulatedTime } from '../consensus/transport/simulated-time.ts'
@@ -22,6 +23,16 @@ function leaseOf(store: LeaseStore, ttlMs: number, minHoldMs = 0, runtime = syst
     minHoldMs,
   }
   return new Lease(claim, { token: 1, since: new Elapsed(runtime) }, () => {})
+}
+
+/** A machine whose clocks and timers run at `rate` times the simulated time. */
+function runtimeOn(time: SimulatedTime, rate = 1): Runtime {
+  const now = () => rate * time.nowMs
+  const after = (ms: number, action: () => void) => {
+    const timer: Timer = { cancel: time.schedule(ms / rate, action), unref: () => timer }
+    return timer
+  }
+  return { ...systemRuntime, now, wall: now, after }
 }
 
 const test = suite('a lock that is won at the moment when its caller gives up')
@@ -115,12 +126,7 @@ test('a renewal without a response does not lose the lock, because the next one 
   let renewals = 0
   store.transaction = (transaction) => (renewals++ === 0 ? new Promise(() => {}) : response(transaction))
   const time = new SimulatedTime()
-  const now = () => time.nowMs
-  const after = (ms: number, action: () => void) => {
-    const timer: Timer = { cancel: time.schedule(ms, action), unref: () => timer }
-    return timer
-  }
-  const lease = leaseOf(store, 1500, 0, { ...systemRuntime, now, wall: now, after })
+  const lease = leaseOf(store, 1500, 0, runtimeOn(time))
   await time.pass(2000)
   assert.ok(lease.held)
   await lease.release()
@@ -137,6 +143,53 @@ test('a lock that arrives already expired is freed without waiting for its minim
   // The safety margin of a lease is longer than this TTL.
   await leaseOf(store, 100, 60_000).release()
   assert.equal(sent, [[{ delete: 'locks/x/holder' }]])
+})
+
+/** A lock whose renewals get their responses `delayMs` after they were sent. */
+function renewedAfter(delayMs: number, ttlMs: number, rate = 1) {
+  const [store, time] = [new OneLock(), new SimulatedTime()]
+  const response = store.transaction.bind(store)
+  store.transaction = (sent) => new Promise((resolve) => time.schedule(delayMs, () => resolve(response(sent))))
+  return { time, lease: leaseOf(store, ttlMs, 0, runtimeOn(time, rate)) }
+}
+
+test('a holder whose clock is slewed by up to 10 % gives up before its key can expire', async () => {
+  for (const ttlMs of [1000, 10_000, 600_000, 86_400_000]) {
+    for (const rate of [1 - 1 / 12, 0.9, 1, 1.1]) {
+      const { time, lease } = renewedAfter(2 * ttlMs, ttlMs, rate)
+      await time.pass(ttlMs / 2)
+      assert.ok(lease.held)
+      await time.pass(ttlMs / 2 - 200)
+      assert.ok(lease.signal.aborted, `a TTL of ${ttlMs} ms at a rate of ${rate}`)
+    }
+  }
+})
+
+test('a lock outlasts renewals that take two thirds of its TTL, less 200 ms', async () => {
+  for (const ttlMs of [1000, 10_000, 600_000]) {
+    const { time, lease } = renewedAfter((2 * ttlMs) / 3 - 200, ttlMs)
+    await time.pass(3 * ttlMs)
+    assert.ok(lease.held, `${ttlMs} ms`)
+  }
+})
+
+test('epaxos lock stops its command only after half of the TTL, and kills it while the lock is held', async () => {
+  for (const ttlMs of [5000, 10_000, 600_000]) {
+    const { time, lease } = renewedAfter(2 * ttlMs, ttlMs)
+    await time.pass(0.499 * ttlMs - 210)
+    assert.is(signalFor(lease, ttlMs), null)
+    await time.pass(0.001 * ttlMs + 20)
+    assert.is(signalFor(lease, ttlMs), 'SIGTERM')
+    await time.pass(lease.leftMs - 400)
+    assert.equal([signalFor(lease, ttlMs), lease.held], ['SIGKILL', true])
+  }
+})
+
+test('epaxos lock keeps its command through slow renewals, also while its clock is slewed', async () => {
+  for (const rate of [0.9, 1, 1.1]) {
+    const { time, lease } = renewedAfter(1000, 5000, rate)
+    for (; time.nowMs < 15_000; await time.pass(50)) assert.is(signalFor(lease, 5000), null, `at a rate of ${rate}`)
+  }
 })
 
 test.run()

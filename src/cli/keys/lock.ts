@@ -20,6 +20,9 @@ const TTL_MS = 10_000
 /** How often the lease is checked; short compared with the minimum TTL. */
 const CHECK_INTERVAL_MS = 50
 
+/** A lease lasts 90 % of the TTL, so this share of the TTL is left when renewal has failed for half of it. */
+const TERM_SHARE = 0.4
+
 /** SIGKILL is not instant, so it is sent this long before the lease expires, or a tenth of the TTL if that is less. */
 const KILL_MS = 1000
 
@@ -114,6 +117,12 @@ async function acquireWithRetry(
   }
 }
 
+/** The signal that is due for the command; null while it may run. */
+export function signalFor(lease: Lease, ttlMs: number): 'SIGTERM' | 'SIGKILL' | null {
+  if (!lease.held || lease.leftMs < Math.min(KILL_MS, ttlMs / 10)) return 'SIGKILL'
+  return lease.leftMs > TERM_SHARE * ttlMs ? null : 'SIGTERM'
+}
+
 /** Resolves when all processes of the session have ended, which is before the lock may have another holder. */
 async function endOf(
   word: string,
@@ -123,10 +132,10 @@ async function endOf(
 ): Promise<number | NodeJS.Signals> {
   let isLost = false
   const check = () => {
-    if (lease.held && lease.leftMs > ttlMs / 2) return
+    const signal = signalFor(lease, ttlMs)
+    if (signal === null) return
     if (!isLost) printError(`${word}: ${lease.held ? 'failed to renew' : 'lost'} ${lease.name}; stopping the command`)
-    const isLate = !lease.held || lease.leftMs < Math.min(KILL_MS, ttlMs / 10)
-    if (isLate || !isLost) session.signal(isLate ? 'SIGKILL' : 'SIGTERM')
+    if (signal === 'SIGKILL' || !isLost) session.signal(signal)
     isLost = true
   }
   const checkTimer = setInterval(check, CHECK_INTERVAL_MS)

@@ -214,8 +214,8 @@ test('when the cluster is gone, all processes get SIGTERM at half of the TTL, an
     const signalledMs = Number(readFileSync(signalled, 'utf8')) - goneMs
     const lastMs = Number(readFileSync(beat, 'utf8').trimEnd().split('\n').at(-1)) - goneMs
     assert.ok(signalledMs >= 0 && lastMs > signalledMs, `SIGTERM after ${signalledMs} ms, SIGKILL after ${lastMs} ms`)
-    // The TTL counts from the last renewal, which was up to a third of the TTL earlier.
-    assertWithin(TTL_MS / 2 - signalledMs, TTL_MS / 3 + 500, 'how early SIGTERM came')
+    // The TTL counts from the last renewal, which was up to a fifth of the TTL earlier.
+    assertWithin(TTL_MS / 2 - signalledMs, TTL_MS / 5 + 500, 'how early SIGTERM came')
     assertWithin(signalledMs, TTL_MS / 2 + 500, 'the time until SIGTERM')
     assertWithin(lastMs, TTL_MS, 'the time until SIGKILL')
   }))
