@@ -264,12 +264,13 @@ test('a migration may rebuild a parent table, but leaves no orphan and no pragma
   })
 })
 
-test('the status warns if a small database differs, as after an edit of a released statement', () =>
+test('a replica is outvoted if its small database differs, as after an edit of a released statement', () =>
   withCluster([FIRST], async (cluster) => {
     await cluster.call(1, 'add')
     cluster.versions = [{ ...FIRST, statements: { ...FIRST.statements, add: 'INSERT INTO t (n) VALUES (11)' } }]
-    await cluster.restart(1)
-    await until(() => /the state differs/.test(`${cluster.replica(1).status().warnings}`), 'the warning')
+    await cluster.restart(1).catch(() => {})
+    await until(() => cluster.replica(1).notReady === 'the replica has failed', 'the replica to stop')
+    assert.match(`${cluster.replica(0).status().warnings}`, 'the state differs')
   }))
 
 test.run()

@@ -62,11 +62,8 @@ export interface CoreOptions {
   readonly shares?: { readonly own: Shares; onPeerShares(row: number, shares: Shares): void }
   /** Returns the memory for batches that have not executed, in bytes. It needs a journal. Default: no limit. */
   readonly openBatchBytes?: () => number
-  /**
-   * For a machine without checksums: called when the state seems to have diverged from that of the peers. Without this
-   * callback, the replica is outvoted and stops.
-   */
-  readonly differs?: ((why: string) => void) | undefined
+  /** False for a machine without checksums, which has no sums to journal. Default: true. */
+  readonly hasChecksums?: boolean
   /** Called when {@link Context.isOutvoted} becomes true. */
   readonly onOutvoted?: () => void
   /** How far a message may reach beyond the known slots of a row. Default: {@link MAX_SLOTS_AHEAD}; less in tests. */
@@ -309,7 +306,7 @@ export class Context {
 
   /** Journals the sums of the executed prefixes lazily, if those have advanced and the machine has checksums. */
   recordSums(): void {
-    const record = this.isJournaled && this.options.differs === undefined ? this.sums.next() : null
+    const record = this.isJournaled && this.options.hasChecksums !== false ? this.sums.next() : null
     if (record === null) return
     this.#records.push(record)
     this.#sumsMs = this.nowMs + this.timing.heartbeatMs

@@ -13,8 +13,9 @@ const LASTING_MS = 1000
 
 /** What makes the states of replicas differ although they have executed the same instances. */
 export const DIVERGENCE_CAUSES =
-  'a command was changed without a new version, a footprint omits a key that its command reads or writes, or apply() ' +
-  'or snapshot() of the state machine is not deterministic'
+  'a command was changed without a new version, a footprint omits a key that its command reads or writes, apply() ' +
+  'is not deterministic, or snapshot() of a machine without checksums gives different bytes for equal states, as ' +
+  'when it does not sort its entries'
 
 /** Why an outvoted replica serves no clients. */
 export const OUTVOTED = 'outvoted: the state differs from that of the peers'
@@ -102,7 +103,7 @@ export function countVotes(context: Context): number {
     else if ((alive && sentMs > 0) || heartbeatMs >= context.differentSinceMs) agreeing++
   }
   const wasOutvoted = context.isOutvoted
-  context.isOutvoted = against >= agreeing && options.differs === undefined
+  context.isOutvoted = against >= agreeing
   if (context.isOutvoted && !wasOutvoted) {
     context.voidSums()
     options.onOutvoted?.()
@@ -113,10 +114,9 @@ export function countVotes(context: Context): number {
 /** Counts the votes. Throws `contradiction` if this replica stays outvoted, once its sums are durably void. */
 export function stopIfOutvoted(context: Context): void {
   const against = countVotes(context)
-  const { differentSinceMs, nowMs, durableNumber, voidNumber, options } = context
+  const { differentSinceMs, nowMs, durableNumber, voidNumber } = context
   if (against === 0 || nowMs < differentSinceMs + LASTING_MS || durableNumber < voidNumber) return
   const { vector } = context.executed
   const why = `state divergence: ${against} peer(s) differ after executing the same instances [${vector}]`
-  if (options.differs === undefined) throw contradiction(`${why}: ${DIVERGENCE_CAUSES}. ${RECOVERY}`)
-  options.differs(why)
+  throw contradiction(`${why}: ${DIVERGENCE_CAUSES}. ${RECOVERY}`)
 }

@@ -14,10 +14,7 @@ import { batch } from '../../support/formats/batches.ts'
 const test = suite('states that differ')
 
 /** Replica 0, which has executed nothing and reports the state hash 7. */
-function coreOf(
-  replicas: number,
-  differs?: (why: string) => void,
-): { core: Core; receive: (from: number, state: number, afterMs: number) => void } {
+function coreOf(replicas: number): { core: Core; receive: (from: number, state: number, afterMs: number) => void } {
   const core = new Core({
     id: 0,
     members: members(replicas),
@@ -27,7 +24,6 @@ function coreOf(
     start: 1,
     readBatch: null,
     stateHash: () => 7,
-    differs,
   })
   core.markBootstrapped()
   core.start(0, 1000)
@@ -103,14 +99,6 @@ test('of two that differ both stop', () => {
     codeOf(() => receive(1, 8, 1100)),
     'contradiction',
   )
-})
-
-test('with a callback, a divergence is reported and the replica keeps running', () => {
-  const heard: string[] = []
-  const { core, receive } = coreOf(2, (why) => heard.push(why))
-  for (const afterMs of [0, 900]) receive(1, 8, afterMs)
-  core.tick(core.nowMs + 200)
-  assert.equal(heard, ['state divergence: 1 peer(s) differ after executing the same instances [0,0]'])
 })
 
 test('a state that is not reported, or that agrees again, stops no replica', () => {

@@ -73,23 +73,23 @@ test('a machine object is still new after invalid options', async () => {
   assert.is(await refusalOf(openAlone(machine)), 'opened')
 })
 
-function warnsOf(replicas: Replicas, warning: RegExp): boolean {
-  return [0, 1, 2].every((id) => {
+function warnsOf(replicas: Replicas, warning: RegExp, ids = [0, 1, 2]): boolean {
+  return ids.every((id) => {
     const { warnings } = replicas.replica(id).status()
     return warnings.some((text) => warning.test(text))
   })
 }
 
-test('the status warns on both sides of a difference between states, and names footprints', async () => {
+test('the status of the majority warns of a difference between states, and names footprints', async () => {
   let made = 0
   const machine = () => {
-    const state = Uint8Array.of(made++ === 0 ? 1 : 2)
-    return machineWith({ snapshot: () => [state] })
+    const [state, written] = [new Uint8Array(1), made++ === 0 ? 1 : 2]
+    return machineWith({ apply: () => void state.fill(written), snapshot: () => [state] })
   }
-  const replicas = await Replicas.open({ machine })
+  const replicas = await Replicas.open({ machine, onFailure: () => {} })
   try {
-    await replicas.replica(0).propose(COMMAND)
-    await until(() => warnsOf(replicas, /state differs .* footprint/), 'all replicas warn')
+    await replicas.replica(1).propose(COMMAND)
+    await until(() => warnsOf(replicas, /state differs .* footprint/, [1, 2]), 'the majority warns')
   } finally {
     await replicas.close()
   }
@@ -113,32 +113,32 @@ async function drawDuplicate(replicas: Replicas): Promise<void> {
   }
 }
 
-for (const [state, paddingBytes, warning] of [
-  ['small', 0, /state differs .* footprint/],
-  ['too large to be compared', 300 << 10, /cannot compare .* footprint/],
+test('the status warns of an undeclared counter if the state is too large to be compared', async () => {
+  const replicas = await Replicas.open({ machine: () => undeclaredCounter(300 << 10, false) })
+  try {
+    await drawDuplicate(replicas)
+    await until(() => warnsOf(replicas, /cannot compare .* footprint/), 'all replicas warn')
+  } finally {
+    await replicas.close()
+  }
+})
+
+for (const [state, paddingBytes, hasChecksums] of [
+  ['a small state', 0, false],
+  ['a large state with checksums', 300 << 10, true],
 ] as const) {
-  test(`the status warns of an undeclared counter if the state is ${state}`, async () => {
-    const replicas = await Replicas.open({ machine: () => undeclaredCounter(paddingBytes, false) })
+  test(`an undeclared counter in ${state} stops a replica, which names footprints`, async () => {
+    const failures: Error[] = []
+    const onFailure = (error: Error) => void failures.push(error)
+    const replicas = await Replicas.open({ machine: () => undeclaredCounter(paddingBytes, hasChecksums), onFailure })
     try {
       await drawDuplicate(replicas)
-      await until(() => warnsOf(replicas, warning), 'all replicas warn')
+      await until(() => failures.length > 0, 'a replica stops')
+      assert.match(failures[0]?.message as string, /state divergence.* footprint/)
     } finally {
       await replicas.close()
     }
   })
 }
-
-test('with checksums, an undeclared counter in a large state stops a replica, which names footprints', async () => {
-  const failures: Error[] = []
-  const onFailure = (error: Error) => void failures.push(error)
-  const replicas = await Replicas.open({ machine: () => undeclaredCounter(300 << 10, true), onFailure })
-  try {
-    await drawDuplicate(replicas)
-    await until(() => failures.length > 0, 'a replica stops')
-    assert.match(failures[0]?.message as string, /state divergence.* footprint/)
-  } finally {
-    await replicas.close()
-  }
-})
 
 test.run()
