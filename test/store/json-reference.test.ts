@@ -3,6 +3,7 @@
 import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { formatOf } from '../../src/store/base/format.ts'
 import { runCommand } from '../../src/store/json/run.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { rounds } from '../support/volumes.ts'
@@ -54,7 +55,8 @@ function reference(stored: string | undefined, run: Run): (string | null)[] {
 
 function actual(stored: string | undefined, run: Run): (string | null)[] {
   const command = { keys: () => ['key'], run: ([value]: unknown[]) => ({ values: [run(value)] }) }
-  const { changes } = runCommand(command, [utf8('key')], [stored === undefined ? undefined : utf8(stored)], [])
+  const values = [stored === undefined ? undefined : utf8(stored)]
+  const { changes } = runCommand(command, [utf8('key')], values, [], formatOf(15))
   return changes.map(([, value]) => value && text(value))
 }
 

@@ -266,6 +266,19 @@ function* storedTimes(): Iterable<Uint8Array> {
   yield* [command, command, commands.sequenceCommand([command, command])]
 }
 
+/** A JSON command stores what a number that it has read was rounded to. */
+function* roundedNumbers(): Iterable<Uint8Array> {
+  for (const number of [
+    '9007199254740992',
+    '9007199254740993',
+    '0.10000000000000001',
+    '0.100000000000000001',
+    '1e-999',
+  ]) {
+    yield* [commands.putCommand('n', `[${number}]`), jsonCall('replace', ['n', [Number(number), 1]]).command]
+  }
+}
+
 function inEachWay(name: string, calls: () => Iterable<Words>) {
   return Object.fromEntries(
     Object.entries(WAYS).map(([way, encode]) => [`${name}, ${way}`, () => [...calls()].flatMap(encode)]),
@@ -287,4 +300,5 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   ...inEachWay('long strings', longStrings),
   ...inEachWay('SORT', sortedStrings),
   'long strings, in opcodes and JSON commands': longStringsOfOpcodes,
+  'rounded numbers in JSON commands': roundedNumbers,
 }

@@ -9,6 +9,7 @@ import {
   type TransactionResult,
 } from '../../store/encoding/command-results.ts'
 import type { Condition, Operation, Transaction } from '../../store/encoding/commands.ts'
+import { roundedNumbers } from '../../store/json/numbers.ts'
 import { repeatedName } from '../json.ts'
 import { checkedKey, malformed } from './request.ts'
 
@@ -29,11 +30,13 @@ export function record(input: unknown, what: string, names: readonly string[]): 
   return input as Fields
 }
 
-/** Parses a UTF-8 JSON body, and refuses duplicate fields. */
+/** Parses a UTF-8 JSON body, and refuses duplicate fields and numbers that it would round. */
 export function parseJson(body: Uint8Array, problem = 'invalid body: must be JSON in UTF-8'): unknown {
   const [value, text] = decoded(body, problem)
   const repeated = repeatedName(text)
   if (repeated !== null) throw malformed(`duplicate field ${JSON.stringify(repeated).slice(0, 80)}`)
+  const [rounded] = roundedNumbers(text)
+  if (rounded !== undefined) throw malformed(`the number ${rounded.slice(0, 80)} would be rounded: send it as a string`)
   return value
 }
 
