@@ -34,9 +34,13 @@ for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number
   const cleanups: (() => unknown)[] = []
 
   test.before(async () => {
-    const data = mkdtempSync(join(tmpdir(), 'epaxos-backups-'))
-    cleanups.push(() => rmSync(data, { recursive: true }))
-    const { about } = await restoreBackup({ file, data, id: 0, replicas: 1, machine: new KeyValueStore() })
+    const folder = mkdtempSync(join(tmpdir(), 'epaxos-backups-'))
+    const data = join(folder, 'data')
+    cleanups.push(() => rmSync(folder, { recursive: true }))
+    const member = { file, id: 0, replicas: 1 }
+    const raised = await restoreBackup({ ...member, data: join(folder, 'raised'), machine: new KeyValueStore() })
+    assert.is(raised.tokenFloor, 10 ** 12 + 102)
+    const { about } = await restoreBackup({ ...member, data, machine: new KeyValueStore(), tokenFloor: 0 })
     assert.is(about.formatVersion, format)
     const [peerPort, port] = (await freePorts(2)) as [number, number]
     replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: new KeyValueStore() })

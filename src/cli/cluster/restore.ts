@@ -15,7 +15,7 @@ export async function runRestore({
   origins,
 }: ParsedInput<typeof restore.flags>): Promise<number> {
   const file = positionals[0] as string
-  const { id, replicas, cluster, journal, fromSurvivor, skip } = settings
+  const { id, replicas, cluster, journal, fromSurvivor, skip, tokenFloor } = settings
   // On the machine of the survivor, EPAXOS_DATA names its own directory.
   const data = fromSurvivor !== undefined && origins.get('data')?.written === 'EPAXOS_DATA' ? undefined : settings.data
   if (data === undefined && fromSurvivor === undefined) throw configurationError('--data is missing')
@@ -28,7 +28,7 @@ export async function runRestore({
   try {
     if (fromSurvivor !== undefined) await backUpDirectory(fromSurvivor, file, skip)
     if (data !== undefined) {
-      await restoreMember({ file, data, id: id as number, replicas: replicas as number, cluster, journal })
+      await restoreMember({ file, data, id: id as number, replicas: replicas as number, cluster, journal, tokenFloor })
     }
     return Exit.done
   } catch (error) {
@@ -39,15 +39,16 @@ export async function runRestore({
 async function restoreMember(options: Omit<RestoreBackupOptions, 'machine' | 'progress'>): Promise<void> {
   const { file, data, id, replicas, cluster } = options
   const machine = new KeyValueStore()
-  const { about, digest } = await restoreBackup({ ...options, machine, progress: progressOf('restore') })
+  const { about, digest, tokenFloor } = await restoreBackup({ ...options, machine, progress: progressOf('restore') })
   const kept = machine.databases.reduce((sum, { keys }) => sum + keys, 0)
   const split = ['keys', `${kept} kept, ${machine.skippedKeys} skipped: they belong to other shards`] as const
+  const raised = `are greater than ${tokenFloor} (to choose another floor, restore with --token-floor)`
   const rows = [
     ['restored', `${data}: replica ${id} of ${replicas} of cluster ${cluster}`],
     ['from', `${file}, taken ${about.takenAt} from cluster ${about.cluster}`],
     ...(machine.skippedKeys === 0 ? [] : [split]),
     ['digest', `${digest} (must be the same on every member of the new cluster)`],
-    ['locks', 'fencing tokens continue from the backup: see `epaxos raise-tokens --help`'],
+    ['locks', `new fencing tokens ${tokenFloor === 0 ? 'continue from the backup' : raised}`],
   ] as const
   process.stdout.write(listed(rows))
 }

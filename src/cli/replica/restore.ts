@@ -1,5 +1,5 @@
 import type { Logger } from '../../consensus/node/base/logger.ts'
-import { restoreBackup } from '../../consensus/node/checkpoints/restore-backup.ts'
+import { ORIGIN_DIGITS, restoreBackup } from '../../consensus/node/checkpoints/restore-backup.ts'
 import { closeDisk, openDisk } from '../../consensus/node/disk.ts'
 import { type ReplicaOptions, resolveOptions } from '../../consensus/node/options.ts'
 import { ownerOf, selfByOptions } from '../../consensus/node/self.ts'
@@ -14,7 +14,12 @@ import { configurationError } from '../base/settings.ts'
  * Ensures that a replica that may bootstrap starts from the backup. Rejects like `restoreBackup`, or with
  * `foreign_directory` if the data directory has other state.
  */
-export async function restoreAtBootstrap(file: string, given: ReplicaOptions, logger: Logger): Promise<void> {
+export async function restoreAtBootstrap(
+  file: string,
+  given: ReplicaOptions,
+  logger: Logger,
+  floor: number | undefined,
+): Promise<void> {
   const options = resolveOptions(given)
   const { id, peers, data, cluster, bootstrap, known } = options
   const journal = options.journal ?? DEFAULT_JOURNAL
@@ -26,15 +31,16 @@ export async function restoreAtBootstrap(file: string, given: ReplicaOptions, lo
   }
   logger.info({ file }, 'restoring a backup')
   const machine = new KeyValueStore()
-  const { about, digest } = await restoreBackup({ file, data, id, replicas: peers.length, cluster, journal, machine })
-  logger.info({ file, takenAt: about.takenAt, digest, skippedKeys: machine.skippedKeys }, 'backup restored')
+  const member = { data, id, replicas: peers.length, cluster, journal }
+  const { about, digest, tokenFloor } = await restoreBackup({ ...member, file, machine, tokenFloor: floor })
+  logger.info({ file, takenAt: about.takenAt, digest, tokenFloor, skippedKeys: machine.skippedKeys }, 'backup restored')
 }
 
 /** A member that joined later has no origin, so it is refused too: its cluster may come from any backup. */
 async function assertRestoredFrom(file: string, data: string): Promise<void> {
   const backup = await BackupFile.open(file)
   await backup.close()
-  if ((await readIdentity(data))?.origin === backup.digest) return
+  if ((await readIdentity(data))?.origin?.startsWith(backup.digest.slice(0, ORIGIN_DIGITS))) return
   const what = `data directory ${data} has state that was not restored from ${file}`
   const remedy = 'restore into an empty directory, or keep that state with --no-bootstrap'
   throw new EpaxosError(ErrorCode.foreignDirectory, `${what}: ${remedy}`)

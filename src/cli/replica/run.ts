@@ -41,8 +41,8 @@ export async function runReplica(given: ParsedInput<typeof description.flags>): 
     const options = await optionsOf(given, machine, logger, (error) => shutdown.fail(error))
     const spare = clientConnections(descriptorLimit(), options.peers?.length ?? MAX_REPLICAS)
     const shares = shareDescriptors(spare, given.settings.warmUpMs, logger)
-    const { restore } = given.settings
-    if (restore !== undefined && !(await shutdown.after(restoreAtBootstrap(restore, options, logger))))
+    const { restore, tokenFloor } = given.settings
+    if (restore !== undefined && !(await shutdown.after(restoreAtBootstrap(restore, options, logger, tokenFloor))))
       return ReplicaExit.stopped
     const replica = await Replica.create(options)
     if (options.tls !== undefined || options.secret instanceof SecretFile) hangUp = () => void reload(replica, logger)

@@ -20,11 +20,13 @@ test('a replica that may bootstrap restores a backup from standard output, and r
     const backUp = (words: string) =>
       new Cli([`"$0" "$1" backup - ${words}`, process.execPath, PROGRAM], options, ['sh', '-c']).exited()
     const loseDisk = () => rmSync(join(cwd, 'data'), { recursive: true })
+    let tokenFloor = ''
     /** Starts the replica, and resolves with the value that it has. It leaves the value `later`. */
     const valueWith = async (file: string, ...flags: string[]) => {
       const replica = new Cli(['replica', ...member, '--restore', file, ...flags], options)
       await allReadyAt([url])
       const value = await (await fetch(`${url}/kv/key`)).text()
+      tokenFloor = await (await fetch(`${url}/kv/locks/`)).text()
       await put('later')
       await replica.kill()
       return value
@@ -67,11 +69,15 @@ test('a replica that may bootstrap restores a backup from standard output, and r
     assert.is(await valueWith('whole'), 'later', 'a restart keeps the writes since the restore')
 
     writeFileSync(join(cwd, 'data/restoring'), '')
-    assert.is(await valueWith('last'), 'saved', 'a restore that was interrupted at its last step starts over')
+    const floor = ['--token-floor', '500']
+    assert.is(await valueWith('last', ...floor), 'saved', 'a restore that was interrupted at its last step starts over')
+    assert.is(await valueWith('last'), 'later', 'a restart needs no floor')
+    assert.is(tokenFloor, '500')
     loseDisk()
     mkdirSync(join(cwd, 'data'))
     writeFileSync(join(cwd, 'data/.unfinished-restoring-0123456789ab'), '')
     assert.is(await valueWith('last'), 'saved', 'so does one that was interrupted at its first step')
+    assert.is(tokenFloor, '1000000000000')
 
     const old = new Cli(['replica', ...member, '--restore', 'last'], options)
     const learnerFlags = ['--join', newPeer, '--client', newClient, '--data', 'joined', '--restore', 'last']

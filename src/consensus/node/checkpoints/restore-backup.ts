@@ -39,10 +39,18 @@ export interface RestoreBackupOptions {
   readonly journal?: JournalKind
   /** A new state machine of the kind that the old cluster ran. It is overwritten, and closed. */
   readonly machine: StateMachine | MachineFactory
+  /**
+   * New fencing tokens of the key-value store are greater than this; 0 continues those of the backup. It must be the
+   * same for every member. Default: 10¹² above the highest token of the backup, or 0 if the backup is final.
+   */
+  readonly tokenFloor?: number | undefined
   readonly progress?: Progress
 }
 
-const OPTIONS: readonly string[] = ['file', 'data', 'id', 'replicas', 'cluster', 'journal', 'machine', 'progress']
+const OPTIONS = ['file', 'data', 'id', 'replicas', 'cluster', 'journal', 'machine', 'tokenFloor', 'progress']
+
+/** The origin of a directory starts with this many digits of the backup's digest. A token floor replaces the rest. */
+export const ORIGIN_DIGITS = 48
 
 /** Disk space needed in addition to the state: LMDB's own pages for the checkpoint and the journal. */
 const SPARE_BYTES = 1 << 20
@@ -54,6 +62,8 @@ export interface RestoredBackup {
   /** Identifies the backup. Members bootstrap a cluster together only if they all have the same digest. */
   readonly digest: string
   readonly bytes: number
+  /** The token floor that the restore has set; 0 for none. */
+  readonly tokenFloor: number
 }
 
 /**
@@ -83,6 +93,8 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
   check(isCount(id) && id < replicas, `invalid id: must be 0 to ${replicas - 1}, got ${id}`)
   check(isClusterName(cluster), `invalid cluster name: ${cluster}`)
   check(JOURNAL_KINDS.includes(journal), `invalid journal: must be ${JOURNAL_KINDS.join(' or ')}, got ${journal}`)
+  const hasTokens = machine.keyspace?.raiseTokens !== undefined
+  check(hasTokens || !options.tokenFloor, 'invalid token floor: only the key-value store has fencing tokens')
   const backup = await BackupFile.open(file, progress)
   try {
     const { about, digest, bytes, reader } = backup
@@ -109,11 +121,16 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
     state.executor.restore((section) => reader.chunks(section))
     machine.versioning?.useVersion(clusterVersion)
     machine.keyspace?.adoptBackup(cluster, about.cluster)
+    const { tokenFloor: wanted = about.isFinal ? 0 : undefined } = options
+    const tokenFloor = wanted === 0 ? 0 : (machine.keyspace?.raiseTokens?.(cluster, wanted) ?? 0)
+    // Members with different floors have different states, so they must not bootstrap together.
+    const origin =
+      tokenFloor === 0 ? digest : digest.slice(0, ORIGIN_DIGITS) + tokenFloor.toString(16).padStart(16, '0')
     state.executor.sessions.resetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
     const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)
-    await DataDirectory.restore(data, owner, digest, bytes + SPARE_BYTES, fill, journal)
-    return { about, header: reader.header, digest, bytes }
+    await DataDirectory.restore(data, owner, origin, bytes + SPARE_BYTES, fill, journal)
+    return { about, header: reader.header, digest, bytes, tokenFloor }
   } finally {
     await backup.close()
   }

@@ -109,7 +109,7 @@ const MEANINGS: { readonly [reason in Refusal]: string } = {
   cluster: 'cluster name mismatch',
   replicas: 'cluster size mismatch',
   row: 'replica id mismatch: check that --id and the order of --peers agree on all members',
-  origin: 'the data directories were not restored from the same backup',
+  origin: 'the data directories were not restored from the same backup and token floor',
   secret: 'secret mismatch',
   certificate: 'the certificate of this replica does not name the host at which its peers reach it',
   foreign: 'cluster id mismatch',

@@ -93,7 +93,7 @@ function integerAt({ records }: Keyspace, entry: number): number | bigint | null
 }
 
 /** Like {@link integerAt}, but returns NaN for anything that is not an integer within ±(2⁵³−1). */
-function counterOf(keyspace: Keyspace, entry: number): number {
+export function counterOf(keyspace: Keyspace, entry: number): number {
   const number = Number(integerAt(keyspace, entry) ?? Number.NaN)
   return Number.isSafeInteger(number) ? number : Number.NaN
 }
