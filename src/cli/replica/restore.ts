@@ -1,5 +1,5 @@
 import type { Logger } from '../../consensus/node/base/logger.ts'
-import { ORIGIN_DIGITS, restoreBackup } from '../../consensus/node/checkpoints/restore-backup.ts'
+import { restoreBackup } from '../../consensus/node/checkpoints/restore-backup.ts'
 import { closeDisk, openDisk } from '../../consensus/node/disk.ts'
 import { type ReplicaOptions, resolveOptions } from '../../consensus/node/options.ts'
 import { ownerOf, selfByOptions } from '../../consensus/node/self.ts'
@@ -40,7 +40,7 @@ export async function restoreAtBootstrap(
 async function assertRestoredFrom(file: string, data: string): Promise<void> {
   const backup = await BackupFile.open(file)
   await backup.close()
-  if ((await readIdentity(data))?.origin?.startsWith(backup.digest.slice(0, ORIGIN_DIGITS))) return
+  if ((await readIdentity(data))?.origin === backup.digest) return
   const what = `data directory ${data} has state that was not restored from ${file}`
   const remedy = 'restore into an empty directory, or keep that state with --no-bootstrap'
   throw new EpaxosError(ErrorCode.foreignDirectory, `${what}: ${remedy}`)

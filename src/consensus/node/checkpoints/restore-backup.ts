@@ -49,9 +49,6 @@ export interface RestoreBackupOptions {
 
 const OPTIONS = ['file', 'data', 'id', 'replicas', 'cluster', 'journal', 'machine', 'tokenFloor', 'progress']
 
-/** The origin of a directory starts with this many digits of the backup's digest. A token floor replaces the rest. */
-export const ORIGIN_DIGITS = 48
-
 /** Disk space needed in addition to the state: LMDB's own pages for the checkpoint and the journal. */
 const SPARE_BYTES = 1 << 20
 
@@ -123,13 +120,10 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
     machine.keyspace?.adoptBackup(cluster, about.cluster)
     const { tokenFloor: wanted = about.isFinal ? 0 : undefined } = options
     const tokenFloor = wanted === 0 ? 0 : (machine.keyspace?.raiseTokens?.(cluster, wanted) ?? 0)
-    // Members with different floors have different states, so they must not bootstrap together.
-    const origin =
-      tokenFloor === 0 ? digest : digest.slice(0, ORIGIN_DIGITS) + tokenFloor.toString(16).padStart(16, '0')
     state.executor.sessions.resetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
     const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)
-    await DataDirectory.restore(data, owner, origin, bytes + SPARE_BYTES, fill, journal)
+    await DataDirectory.restore(data, owner, { origin: digest, tokenFloor }, bytes + SPARE_BYTES, fill, journal)
     return { about, header: reader.header, digest, bytes, tokenFloor }
   } finally {
     await backup.close()

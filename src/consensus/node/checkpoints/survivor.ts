@@ -142,7 +142,8 @@ async function readState(
   store: CheckpointStore,
   skip: ReadonlySet<string>,
 ) {
-  const { cluster, id: initialId, replicas, incarnation, origin } = directory.owner
+  const { cluster, id: initialId, replicas, incarnation } = directory.owner
+  const origin = directory.origin ?? undefined
   const newest = newestEpochStart(store)
   if (newest === null && replicas === 0) {
     throw new EpaxosError(ErrorCode.foreignDirectory, 'the directory belongs to a replica that was never a member')

@@ -148,7 +148,7 @@ test('an incomplete restore is refused by a replica, and can be repeated', () =>
       await backUp(replica, file)
     })
     const owner = { cluster: 'local', id: 0, replicas: 1, formatVersion: FORMAT_VERSION }
-    const stopped = DataDirectory.restore(data, owner, 'a'.repeat(64), 0, async () => {
+    const stopped = DataDirectory.restore(data, owner, { origin: 'a'.repeat(64), tokenFloor: 0 }, 0, async () => {
       throw Object.assign(new Error('no space'), { code: 'ENOSPC' })
     })
     assert.is(await codeOf(stopped), 'disk_full')

@@ -1,7 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { readIdentity } from '../../../../src/consensus/storage/directory.ts'
 import {
   backUpSurvivor,
   incrementCommand,
@@ -14,6 +13,7 @@ import { runCli, withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { suite } from '../../../support/suite.ts'
 import { rejects } from '../../../support/throws.ts'
+import { until } from '../../../support/until.ts'
 import { machineWith } from '../library/lone-replica.ts'
 
 const test = suite('fencing tokens after a restore')
@@ -101,15 +101,33 @@ test(
 )
 
 test(
-  'members agree on their origin only with the same floor, and only the shard of the locks has one',
+  'members bootstrap together only with the same floor',
   withClusters(async (clusters) => {
     await clusters.draw('old', [JOB])
-    const origins = new Set<unknown>()
-    for (const [id, tokenFloor] of [undefined, undefined, STEP + 1, 1000, 0].entries()) {
-      await clusters.restore('old', `${id}`, { id, replicas: 5, tokenFloor })
-      origins.add((await readIdentity(clusters.path(`${id}`)))?.origin)
-      assert.is(origins.size, Math.max(1, id - 1))
+    for (const tokenFloor of [undefined, STEP + 1, 1000, 0]) {
+      const peers = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
+      const open = async (id: number, options: object) => {
+        const name = `${tokenFloor}-${id}`
+        await clusters.restore('old', name, { id, replicas: 2, ...options })
+        return Replica.open({ id, peers, data: clusters.path(name), machine: new KeyValueStore() })
+      }
+      const [a, b] = [await open(0, {}), await open(1, { tokenFloor })]
+      try {
+        if (tokenFloor === undefined || tokenFloor > STEP) {
+          await Promise.all([a.ready(), b.ready()])
+          await until(() => a.status().stateHash === b.status().stateHash, 'equal states')
+        } else await until(() => /same backup and token floor/.test(`${a.notReady}`), 'the refusal')
+      } finally {
+        await Promise.all([a.close(), b.close()])
+      }
     }
+  }),
+)
+
+test(
+  'only the shard of the locks gets a floor',
+  withClusters(async (clusters) => {
+    await clusters.draw('old', [JOB])
     const shard = async (slots: string) =>
       (await clusters.restore('old', slots, { cluster: `a.slots-${slots}` })).tokenFloor
     assert.equal([await shard('0-99'), await shard('100-16383')], [STEP + 1, 0])
