@@ -47,8 +47,8 @@ export interface LeaseStore {
 const EARLY_MS = 200
 
 /**
- * The lease assumes that the clock of this client is slower than the agreed time by at most this fraction: a time daemon
- * may slew it by 10 %, which the client cannot detect, and it drifts by 0.1 % (docs/consistency.md, Locks).
+ * The lease assumes that the clock of this client is slower than the agreed time by at most this fraction: a time
+ * daemon may slew it by 10 %, which the client cannot detect, and it drifts by 0.1 % (docs/consistency.md, Locks).
  */
 const DRIFT = 0.101
 

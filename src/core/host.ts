@@ -13,8 +13,8 @@ export interface RawNodeOptions {
   readonly records: Iterable<Uint8Array>
   /**
    * Declares that this member has never stored a record, because the cluster is new. A member without records needs
-   * either this or {@link rejoin}, and one with records refuses it. Never derive it from an empty log: a member that has
-   * lost its records would vote again, and can lose acknowledged commands.
+   * either this or {@link rejoin}, and one with records refuses it. Never derive it from an empty log: a member that
+   * has lost its records would vote again, and can lose acknowledged commands.
    */
   readonly bootstrap?: boolean | undefined
   /**

@@ -6,7 +6,7 @@ import { FootprintBuilder, loadEngine, ReferenceEngine } from '../../src/core/en
 
 const test = suite('the duty of a host of the engine to respond after execution')
 
-test('an instance that is proposed after the commit of another can run first, but not after its execution', async () => {
+test('an instance proposed after the commit of another can run first, but not after its execution', async () => {
   const keys = new FootprintBuilder()
   keys.write('alice')
   const footprint = keys.take()

@@ -79,7 +79,7 @@ test('of two that differ while the third is down, none serves', async () => {
 })
 
 for (const isSorted of [false, true]) {
-  test(`equal states stop ${isSorted ? 'none if snapshots are sorted' : 'all until snapshots are sorted'}`, async () => {
+  test(`equal states stop ${isSorted ? 'none with sorted snapshots' : 'all until snapshots are sorted'}`, async () => {
     const { cluster, failures, running } = await start(set(isSorted))
     const hashes = () => new Set(IDS.map((id) => cluster.replica(id).status().stateHash))
     await Promise.all(IDS.flatMap((id) => [0, 3, 6].map((n) => cluster.replica(id).propose(Uint8Array.of(id + n)))))

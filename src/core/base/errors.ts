@@ -41,7 +41,10 @@ export const ErrorCode = {
   commandFailed: 'command_failed',
   /** The value is not a counter, or the result would be out of range. Nothing was changed. */
   notCounter: 'not_counter',
-  /** The key holds a type that the command is not for: a Redis collection, or not JSON. Nothing was changed. */
+  /**
+   * The key holds what the command is not for: a Redis collection, text that is not JSON, or a number that a JSON call
+   * would round. Nothing was changed.
+   */
   wrongType: 'wrong_type',
   /** The `If-Match` or `If-None-Match` precondition failed. Nothing was changed. */
   changed: 'changed',
