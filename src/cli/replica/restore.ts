@@ -14,7 +14,12 @@ import { configurationError } from '../base/settings.ts'
  * Ensures that a replica that may bootstrap starts from the backup. Rejects like `restoreBackup`, or with
  * `foreign_directory` if the data directory has other state.
  */
-export async function restoreAtBootstrap(file: string, given: ReplicaOptions, logger: Logger): Promise<void> {
+export async function restoreAtBootstrap(
+  file: string,
+  given: ReplicaOptions,
+  logger: Logger,
+  floor: number | undefined,
+): Promise<void> {
   const options = resolveOptions(given)
   const { id, peers, data, cluster, bootstrap, known } = options
   const journal = options.journal ?? DEFAULT_JOURNAL
@@ -26,8 +31,9 @@ export async function restoreAtBootstrap(file: string, given: ReplicaOptions, lo
   }
   logger.info({ file }, 'restoring a backup')
   const machine = new KeyValueStore()
-  const { about, digest } = await restoreBackup({ file, data, id, replicas: peers.length, cluster, journal, machine })
-  logger.info({ file, takenAt: about.takenAt, digest, skippedKeys: machine.skippedKeys }, 'backup restored')
+  const member = { data, id, replicas: peers.length, cluster, journal }
+  const { about, digest, tokenFloor } = await restoreBackup({ ...member, file, machine, tokenFloor: floor })
+  logger.info({ file, takenAt: about.takenAt, digest, tokenFloor, skippedKeys: machine.skippedKeys }, 'backup restored')
 }
 
 /** A member that joined later has no origin, so it is refused too: its cluster may come from any backup. */
