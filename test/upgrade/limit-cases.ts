@@ -266,6 +266,16 @@ function* storedTimes(): Iterable<Uint8Array> {
   yield* [command, command, commands.sequenceCommand([command, command])]
 }
 
+/** A lock is taken twice above each floor. */
+function* tokensAboveFloors(): Iterable<Uint8Array> {
+  for (const floor of [10 ** 12 - 1, 10 ** 12, 9 * 10 ** 14]) {
+    const [token, holder] = [`locks/${floor}/token`, `locks/${floor}/holder`]
+    const take = () =>
+      commands.transactionCommand({ then: [{ increment: token }, { put: holder, value: '', ttlMs: 9 }] })
+    yield* [commands.putCommand('locks/', `${floor}`), take(), take()]
+  }
+}
+
 /** A JSON command stores what a number that it has read was rounded to. */
 function* roundedNumbers(): Iterable<Uint8Array> {
   for (const number of [
@@ -301,4 +311,5 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   ...inEachWay('SORT', sortedStrings),
   'long strings, in opcodes and JSON commands': longStringsOfOpcodes,
   'rounded numbers in JSON commands': roundedNumbers,
+  'tokens above a high floor': tokensAboveFloors,
 }

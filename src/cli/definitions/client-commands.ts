@@ -87,9 +87,8 @@ export const raiseTokens = {
   summary: 'Makes all new fencing tokens and election terms greater than FLOOR.',
   flags: clientFlags,
   notes: [
-    '`epaxos import` copies no tokens, and a backup that is restored twice gives the same tokens twice. Run this',
-    'before clients connect, with a FLOOR above every token that your resources have seen. It applies to all locks',
-    'and elections, including future ones. It never lowers the floor.',
+    '`epaxos import` copies no tokens. Run this before clients connect, with a FLOOR above every token that your',
+    'resources have seen. It applies to all locks and elections, including future ones. It never lowers the floor.',
     'Exit codes: 0 success, 2 usage error, 3 outcome unknown (retry), 4 no replica reachable, or request refused.',
   ].join('\n'),
   examples: [['epaxos raise-tokens 1000000', 'the next holder of each lock gets at least 1000001']],

@@ -41,7 +41,7 @@ export interface RestoreBackupOptions {
   readonly machine: StateMachine | MachineFactory
   /**
    * New fencing tokens of the key-value store are greater than this; 0 continues those of the backup. It must be the
-   * same for every member. Default: 10¹² above the highest token of the backup, or 0 if the backup is final.
+   * same for every member. Default: at least 10¹², and above all tokens of the old cluster; 0 if the backup is final.
    */
   readonly tokenFloor?: number | undefined
   readonly progress?: Progress
@@ -119,7 +119,8 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
     machine.versioning?.useVersion(clusterVersion)
     machine.keyspace?.adoptBackup(cluster, about.cluster)
     const { tokenFloor: wanted = about.isFinal ? 0 : undefined } = options
-    const tokenFloor = wanted === 0 ? 0 : (machine.keyspace?.raiseTokens?.(cluster, wanted) ?? 0)
+    const tokenFloor =
+      wanted === 0 ? 0 : (machine.keyspace?.raiseTokens?.(cluster, wanted, Date.parse(about.takenAt)) ?? 0)
     state.executor.sessions.resetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
     const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import {
   backUpSurvivor,
+  connect,
   incrementCommand,
   KeyValueStore,
   Replica,
@@ -19,6 +20,7 @@ import { machineWith } from '../library/lone-replica.ts'
 const test = suite('fencing tokens after a restore')
 
 const STEP = 10 ** 12
+const TIMED_STEP = 10 ** 7
 const [JOB, NEW, TERM] = ['locks/job/token', 'locks/new/token', 'leaders/boss/token']
 
 /** Single-member clusters in the subdirectories of a folder. */
@@ -71,8 +73,42 @@ test(
     assert.equal(await clusters.draw('first', [JOB, JOB]), [1, 2])
     await clusters.restore('first', 'second')
     assert.equal(await clusters.draw('second', [JOB, NEW, TERM]), Array(3).fill(STEP + 3))
-    assert.is((await clusters.restore('second', 'third')).tokenFloor, 2 * STEP + 3)
-    assert.equal(await clusters.draw('third', [JOB]), [2 * STEP + 4])
+    assert.is((await clusters.restore('second', 'third')).tokenFloor, STEP + 3 + TIMED_STEP)
+    assert.equal(await clusters.draw('third', [JOB]), [STEP + 4 + TIMED_STEP])
+  }),
+)
+
+test(
+  'the tokens of locks rise when a backup is restored again, and follow the time only above a floor of 10^12',
+  withClusters(async (clusters) => {
+    const lock = (name: string) =>
+      clusters.run(name, async (replica) => {
+        await using db = await connect(replica)
+        const tokens: number[] = []
+        for (let left = 2; left > 0; left--) {
+          await using lease = await db.lock('job')
+          tokens.push(lease.token)
+        }
+        return tokens
+      })
+    let last = 0
+    await clusters.draw('first', [JOB])
+    for (const name of ['a', 'b', 'c']) {
+      await clusters.restore('first', name)
+      const [token = 0, next = 0] = await lock(name)
+      assert.ok(token > last && token <= 100 * (Date.now() + 1000), `${token} after ${last}`)
+      assert.is(next, token + 1)
+      last = next
+    }
+    await clusters.draw('c', [])
+    assert.is((await clusters.restore('c', 'newer')).tokenFloor, last + TIMED_STEP)
+    assert.equal(await lock('newer'), [last + TIMED_STEP + 1, last + TIMED_STEP + 2])
+    await clusters.restore('first', 'small', { tokenFloor: STEP - 1 })
+    assert.equal(await lock('small'), [STEP, STEP + 1])
+    await clusters.restore('first', 'high', { tokenFloor: 900 * STEP })
+    assert.equal(await lock('high'), [900 * STEP + 1, 900 * STEP + 2])
+    await clusters.draw('high', [])
+    assert.is((await clusters.restore('high', 'higher')).tokenFloor, 901 * STEP + 2)
   }),
 )
 
@@ -85,7 +121,7 @@ test(
     const [data, file] = [clusters.path('unused'), clusters.path('survivor.backup')]
     await backUpSurvivor({ data, file, machine: new KeyValueStore() })
     await clusters.restore('survivor', 'last')
-    assert.equal(await clusters.draw('last', [NEW]), [2 * STEP + 1])
+    assert.equal(await clusters.draw('last', [NEW]), [STEP + TIMED_STEP + 1])
   }),
 )
 
