@@ -85,23 +85,52 @@ function written(grants: readonly Grant[]): Uint8Array {
 
 const NAMES: readonly string[] = Object.keys(Role)
 
-/** Parses `ROLE` or `ROLE:PREFIX`. Throws an `EpaxosError` with code `malformed`. */
+/** The mistakes that an unquoted prefix can hold, and the rule that each violates. */
+const MISTAKES: readonly (readonly [RegExp, string])[] = [
+  [/\*/, 'a prefix has no wildcard: shop/ covers all keys that start with it'],
+  [/[\s,;](read|write|admin)(:|$)/, 'several roles must be separate elements of the list'],
+  [/^\s|\s$/, 'the prefix starts or ends with whitespace'],
+]
+
+/**
+ * Parses `ROLE`, `ROLE:PREFIX`, or `ROLE:"PREFIX"` with a JSON string, which is taken literally. Throws an
+ * `EpaxosError` with code `malformed`.
+ */
 export function parseGrant(text: string): Grant {
-  const [, name = '', prefix = ''] = /^(\w+)(?::(.*))?$/s.exec(text) ?? []
+  const invalid = (why: string) => new EpaxosError(ErrorCode.malformed, `invalid role ${quoted(text)}: ${why}`)
+  const [, name = '', given] = /^(\w+)(?::(.*))?$/s.exec(text) ?? []
+  if (!NAMES.includes(name)) throw invalid('must be read, write or admin, with an optional prefix as in write:app/')
   const role = Role[name as keyof typeof Role]
-  if (!NAMES.includes(name) || /\p{Surrogate}/u.test(prefix)) {
-    throw new EpaxosError(
-      ErrorCode.malformed,
-      `invalid role: must be read, write or admin, with an optional prefix as in write:app/`,
-    )
+  if (given === undefined) return { role, prefix: EVERYTHING }
+  if (/\p{Cc}/u.test(given)) throw invalid('the prefix contains a control character')
+  let prefix = given
+  try {
+    if (given.startsWith('"')) prefix = JSON.parse(given)
+  } catch {
+    throw invalid('a quoted prefix must be a JSON string')
   }
+  if (prefix === '') throw invalid(`the prefix is empty; for all keys, write ${name} without a colon`)
+  if (!prefix.isWellFormed()) throw invalid('the prefix contains an unpaired surrogate')
+  const mistake = prefix === given ? MISTAKES.find(([pattern]) => pattern.test(prefix)) : undefined
+  if (mistake !== undefined) throw invalid(`${mistake[1]}; if it is meant literally, write ${name}:${quoted(prefix)}`)
   return { role, prefix: new TextEncoder().encode(prefix) }
 }
 
 /** The inverse of {@link parseGrant}. Bytes that are not UTF-8 are shown as U+FFFD. */
 export function grantText({ role, prefix }: Grant): string {
   const name = NAMES[role - 1] as string
-  return prefix.length === 0 ? name : `${name}:${new TextDecoder().decode(prefix)}`
+  const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(prefix)
+  return text === '' ? name : `${name}:${/[\p{C}\s*,;"]/u.test(text) ? quoted(text) : text}`
+}
+
+/** Returns a JSON string without invisible characters, and without the commas at which `--roles` is split. */
+function quoted(text: string): string {
+  return JSON.stringify(text).replace(/(?! )[\p{C}\s,]/gu, escaped)
+}
+
+/** Returns the JSON escape sequence of a character. */
+export function escaped(character: string): string {
+  return character.replace(/./gs, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
 function tooLarge(message: string): EpaxosError {

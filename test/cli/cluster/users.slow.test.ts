@@ -1,8 +1,14 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { connect } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { serveRedis } from '../../../src/server/redis/index.ts'
+import { ALL_ROLES, Role, Roles } from '../../../src/store/encoding/roles.ts'
+import { credentialsOf } from '../../../src/store/users/credentials.ts'
+import { putUserCommand } from '../../../src/store/users/users.ts'
 import { ask } from '../../server/http/ask.ts'
 import { type CliResult, killAllCli, runCli } from '../../support/cli.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
@@ -63,6 +69,57 @@ test('reports an invalid command line', async () => {
     assert.match(results[i]?.stderr ?? '', why)
   }
   assert.is((await users(['add', 'ann', '--roles', 'root'])).code, 2)
+})
+
+test('refuses a role that does not mean what it looks like, over HTTP too', async () => {
+  const roles: readonly (readonly [role: string, why: RegExp])[] = [
+    ['write:', /prefix is empty/],
+    ['admin:""', /prefix is empty/],
+    ['read:a\u001b[2J', /control character/],
+    ['read:a\u009bb', /control character/],
+    ['write:shop/*', /no wildcard/],
+    ['write:*', /no wildcard/],
+    ['write:shop/*/cart', /no wildcard/],
+    ['write:a/ read:b/', /several roles/],
+    ['write:a/;read', /several roles/],
+    ['write: a/', /whitespace/],
+    ['write:"a/', /JSON string/],
+  ]
+  for (const [role, why] of roles) {
+    const { code, stderr } = await users(['add', 'ann', '--roles', `admin,${role}`])
+    assert.equal([code, why.test(stderr), /[^\n -~]/.test(stderr)], [2, true, false], stderr)
+  }
+  for (const [role, why] of [...roles, ['write:a/,read:b/', /several roles/], ['write:a/ ', /whitespace/]] as const) {
+    const response = await fetch(`${replicas.url(0)}/users/ann`, {
+      method: 'PUT',
+      body: JSON.stringify({ roles: ['admin', role], password: 'correct horse' }),
+    })
+    const { error } = (await response.json()) as { error: { code: string; message: string } }
+    assert.equal([error.code, why.test(error.message)], ['malformed', true], role)
+  }
+})
+
+test('stored roles stay, and the listing quotes them in a form that it accepts', async () => {
+  const prefixes = ['shop/*', 'a/ read:b/', 'a,b', '\u001b\u009b\n', '\ufeffa', '"a"', 'my app/', 'ä/read:']
+  const grants = prefixes.map((prefix) => ({ role: Role.write, prefix: new TextEncoder().encode(prefix) }))
+  const roles = new Roles([...grants, ...ALL_ROLES.grants])
+  await replicas.replica(0).propose(putUserCommand('root', await credentialsOf('correct horse'), roles))
+  const shown = [
+    ...['"shop/*"', '"a/ read:b/"', '"a\\u002cb"', '"\\u001b\\u009b\\n"', '"\\ufeffa"', '"\\"a\\""', '"my app/"'],
+    'ä/read:',
+  ].map((prefix) => `write:${prefix}`)
+  const listing = `name  roles\nroot  ${shown.join(' ')} admin\n`
+  assert.is((await users(['list'], 'correct horse')).stdout, listing)
+  assert.is((await users(['add', 'root', '--roles', `${shown},admin`, '--keep-password'], 'correct horse')).code, 0)
+  assert.is((await users(['list'], 'correct horse')).stdout, listing)
+
+  const server = await serveRedis(replicas.replica(0), { host: '127.0.0.1', port: 0 })
+  const socket = connect(server.port, '127.0.0.1')
+  socket.write('AUTH root "correct horse"\r\nACL LIST\r\nQUIT\r\n')
+  const reply = await text(socket)
+  await server.close()
+  assert.match(reply, '~\\u001b\\u009b\\u000a* ')
+  assert.match(reply, '~my\\u0020app/* ')
 })
 
 test.run()

@@ -1,4 +1,4 @@
-import { Role } from '../../../store/encoding/roles.ts'
+import { escaped, Role } from '../../../store/encoding/roles.ts'
 import { localUsers } from '../../../store/requests.ts'
 import { DEFAULT_USER, type User } from '../../../store/users/users.ts'
 import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
@@ -41,7 +41,8 @@ function lineOf({ name, roles }: User): string {
   const patterns = roles.grants.flatMap(({ role, prefix }) => {
     const pattern = `${Buffer.from(prefix)
       .toString()
-      .replace(/[*?[\]\\]/g, '\\$&')}*`
+      .replace(/[*?[\]\\]/g, '\\$&')
+      .replace(/[\p{C}\s]/gu, escaped)}*`
     return role === Role.read ? [`%R~${pattern}`, `&${pattern}`] : [`~${pattern}`, `&${pattern}`]
   })
   return ['user', name, 'on', ...patterns, roles.has(Role.admin) ? '+@all' : '+@all -@admin'].join(' ')
