@@ -109,7 +109,8 @@ export class EpaxosCluster extends Cluster {
     const flags = `--id ${peers.indexOf(`${host}:7100`)} --peers ${peers} --client ${host}:7000 --redis ${host}:6400`
     const path = join(this.folder, host)
     const line = [process.execPath, PROGRAM, 'replica', ...flags.split(' '), '--data', path]
-    if (this.ca !== '') line.push('--tls-ca', this.ca, '--tls-cert', `${path}.crt`, '--tls-key', `${path}.key`)
+    if (this.ca === '') line.push('--no-tls')
+    else line.push('--tls-ca', this.ca, '--tls-cert', `${path}.crt`, '--tls-key', `${path}.key`)
     this.spawn(host, [...line, ...(this.shard?.flags ?? [])], { EPAXOS_SECRET: PASSWORD })
   }
 

@@ -45,7 +45,7 @@ export async function runReplica(given: ParsedInput<typeof description.flags>): 
     if (restore !== undefined && !(await shutdown.after(restoreAtBootstrap(restore, options, logger))))
       return ReplicaExit.stopped
     const replica = await Replica.create(options)
-    if (options.tls !== undefined || options.secret instanceof SecretFile) hangUp = () => void reload(replica, logger)
+    if (options.tls || options.secret instanceof SecretFile) hangUp = () => void reload(replica, logger)
     const unfinished = await serve(replica, given, { ...options, ...shares }, shutdown)
     if (shutdown.failure !== null) throw shutdown.failure
     if (unfinished > 0)
@@ -101,7 +101,7 @@ async function serve(
 ): Promise<number> {
   const { client, redis, allowedOrigins, openPaths, drainTimeoutMs } = given.settings
   const { redisMasterName: masterName, redisSingleMaster: singleMaster } = given.settings
-  const { logger, secret = null, warmUpMs } = options
+  const { logger, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
   let redisServer: RedisServer | undefined
   const warmUpControl = new AbortController()
@@ -109,7 +109,7 @@ async function serve(
   let isWarm = warmUpMs === 0
   try {
     const maxConnections = Math.ceil(options.maxConnections / (redis === undefined ? 1 : 2))
-    const common = { secret, maxConnections, logger, shards: given.settings.redisShards }
+    const common = { maxConnections, logger, shards: given.settings.redisShards }
     servers.push(
       await serveClients(replica, {
         ...parseAddress(client as string),
@@ -181,6 +181,7 @@ async function optionsOf(
   const path = secretPath(given)
   const secret = path === undefined ? readSecret(given) : await SecretFile.open(path)
   const tls = tlsOf(settings)
+  if (tls !== undefined && !settings.tls) throw configurationError('--no-tls and --tls-cert are mutually exclusive')
   for (const { host } of redis === undefined ? [address] : [address, parseAddress(redis)]) {
     if (secret !== undefined || isLoopback(host)) continue
     throw configurationError(`serving clients beyond loopback (${host}) needs a secret: --secret-file or EPAXOS_SECRET`)
@@ -197,7 +198,7 @@ async function optionsOf(
       engine,
       server,
       secret,
-      tls,
+      tls: settings.tls && tls,
       availableMemoryBytes: settings.availableMemoryBytes,
       memoryLimitBytes: settings.memoryLimitBytes,
     }),

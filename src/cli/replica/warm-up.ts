@@ -113,8 +113,8 @@ export async function warmUp(
       replicas.push(replica)
       const port = firstPort + REPLICAS + id
       // A scrape of a prepared server would start a timer that wakes the process for the rest of its life.
-      servers.push(await serveClients(replica, { host: HOST, port, secret, isPrepared: () => false }))
-      if (hasRedis) redisServers.push(await serveRedis(replica, { host: HOST, port: 0, secret }))
+      servers.push(await serveClients(replica, { host: HOST, port, isPrepared: () => false }))
+      if (hasRedis) redisServers.push(await serveRedis(replica, { host: HOST, port: 0 }))
     }
     const runLoad = async () => {
       await Promise.all(replicas.map((replica) => replica.start()))

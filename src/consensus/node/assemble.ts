@@ -15,9 +15,9 @@ import { CLIENT_SHARE, memoryShares } from '../system/memory.ts'
 import { Credentials } from '../tls/credentials.ts'
 import { type ChosenServer, secureServer } from '../transport/server.ts'
 import type { Identity } from '../transport/transport.ts'
-import { formatAddress } from './base/addresses.ts'
+import { formatAddress, isLoopback } from './base/addresses.ts'
 import { SILENT, warn } from './base/logger.ts'
-import { Security } from './base/security.ts'
+import { Security, tlsMissing } from './base/security.ts'
 import { type EpochStart, newestEpochStart } from './checkpoints/epoch-start.ts'
 import { storeInitialState } from './checkpoints/initial-state.ts'
 import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-checkpoint.ts'
@@ -86,7 +86,7 @@ async function openParts<Made>(
   if (data === null) {
     trySnapshot(resolved.machine)
     if (isLocal) await platform.assertOwnMachine(asked)
-    const security = await securityOf(resolved, asked)
+    const security = await securityOf(resolved, asked, null)
     return construct({ ...common, self: asked, engine, security, disk: null, epochStart: null })
   }
   const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal ?? DEFAULT_JOURNAL)
@@ -101,8 +101,9 @@ async function openParts<Made>(
     if (self.differs)
       logger.info(logFieldsOf(self), 'ignoring id, peers and join options that differ from the data directory')
     assertSecretIfExposed(self.address, secret)
-    const security = await securityOf(resolved, self)
-    if (newest === null) await disk.directory.setOwner(ownerOf(resolved, self), disk.isNew)
+    const security = await securityOf(resolved, self, disk)
+    const recorded = { ...ownerOf(resolved, self), requiresTls: security.requiresTls || undefined }
+    if (newest === null) await disk.directory.setOwner(recorded, disk.isNew)
     if (disk.isNew) await storeInitialState(disk.openInitialState, resolved.machine)
     const isSameSize = (self.members?.quorums.replicas ?? 1) === engine.replicas
     const own = isSameSize ? engine : await makeEngine(platform, resolved, self.members)
@@ -122,7 +123,11 @@ export function createRunner(parts: ReplicaParts, failed: (error: Error) => void
   const { options, self, engine, server, security, disk, epochStart, platform } = parts
   const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, backlogLimitBytes, upgradeAfterMs } = options
   const initialMember = identityOf(parts)
-  const rules = { initialMember: options.bootstrap ? asMember(initialMember) : null, exits: options.exitIfRefused }
+  const rules = {
+    initialMember: options.bootstrap ? asMember(initialMember) : null,
+    exits: options.exitIfRefused,
+    ...(disk?.isNew && bootstrapRefusal(options, self)),
+  }
   const identity = disk?.isNew ? firstOf(initialMember, rules) : initialMember
   const peers = identity.members === null ? new Map<number, string>() : self.peers
   const namedHosts = options.peers.map(({ host }) => host)
@@ -188,11 +193,40 @@ function identityOf({ options, self, disk, platform }: ReplicaParts): Identity {
   return { ...own, ...(origin !== null && { origin }) }
 }
 
-/** Rejects with an `EpaxosError` with code `configuration` if the certificate is not valid for this replica. */
-async function securityOf({ tls, secret, listen, logger }: ResolvedOptions, { address }: LocalNode): Promise<Security> {
-  const security = new Security(tls === null ? null : await Credentials.open(tls, address.host), logger, secret)
-  for (const { host } of [address, listen ?? address]) security.recordListener(host, 'replicas')
+/**
+ * Rejects with an `EpaxosError` with code `configuration` if the certificate is not valid for this replica, or if it
+ * needs one.
+ */
+async function securityOf(options: ResolvedOptions, self: LocalNode, disk: Disk | null): Promise<Security> {
+  const { tls, secret, listen, logger } = options
+  const credentials = tls === null ? null : await Credentials.open(tls, self.address.host)
+  const security = new Security(credentials, logger, secret, requiresTls(options, self, disk))
+  for (const { host } of [self.address, listen ?? self.address]) {
+    const refusal = security.refusalOf(host)
+    if (refusal !== null) throw refusal
+    security.recordListener(host, 'replicas')
+  }
   return security
+}
+
+/** TLS cannot be enabled by a rolling restart, so only the replicas that start a cluster are asked for it. */
+function requiresTls(options: ResolvedOptions, self: LocalNode, disk: Disk | null): boolean {
+  if (options.waivesTls) return false
+  if (disk === null) return true
+  if (disk.isNew) return options.bootstrap && self.members !== null && bootstrapRefusal(options, self) === null
+  const isJustRestored = disk.directory.origin !== null && disk.journal.last === 0
+  return isJustRestored || disk.directory.owner.requiresTls === true
+}
+
+/**
+ * An empty directory may replace the lost one of a member whose cluster has no TLS. So a replica whose peer port lacks
+ * TLS is refused only when no such cluster has contacted it.
+ */
+function bootstrapRefusal(options: ResolvedOptions, { address, members }: LocalNode): { refusal: Error } | null {
+  const exposed = [address, options.listen ?? address].find(({ host }) => !isLoopback(host))
+  if (exposed === undefined || options.tls !== null || options.waivesTls || !options.bootstrap || members === null)
+    return null
+  return { refusal: tlsMissing(exposed.host, '; to replace a lost member of an existing cluster, add --no-bootstrap') }
 }
 
 /** @param members null for a learner, which does not use its engine yet */

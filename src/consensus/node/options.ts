@@ -86,9 +86,10 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   readonly secret?: Uint8Array | string | SecretFile
   /**
    * TLS for peer links and for every server of this replica. Each field is PEM text or the path of a PEM file. Either
-   * all replicas of a cluster use TLS, or none.
+   * all replicas of a cluster use TLS, or none. A new or restored cluster listens beyond loopback only with TLS, or
+   * with `false`, which is for a trusted network. Replicas of an existing cluster without TLS need neither.
    */
-  readonly tls?: TlsFiles
+  readonly tls?: TlsFiles | false
   /** The time in ms after which a pending command fails with outcome `unknown`. Default 2000. */
   readonly requestTimeoutMs?: number
   /**
@@ -207,6 +208,8 @@ export interface ResolvedOptions
   readonly server: ServerKind | null
   readonly secret: Secrets
   readonly tls: TlsFiles | null
+  /** Whether the option `tls` is false. */
+  readonly waivesTls: boolean
   /** Empty if nothing is advertised. */
   readonly clientUrl: string
   /** The highest cluster version that this binary and its state machine support. */
@@ -311,7 +314,8 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   for (const [name, value] of Object.entries({ forwarding, ordered, workCredit }))
     check(typeof value === 'boolean', `invalid ${name}: must be true or false, got ${typeof value} ${value}`)
   const secret = checkedSecrets(options.secret)
-  const { tls = null, advertise = '' } = options
+  const { advertise = '' } = options
+  const tls = options.tls === false ? null : (options.tls ?? null)
   if (tls !== null) assertNames('tls', tls, ['cert', 'key', 'ca'], ErrorCode.configuration)
   for (const part of ['cert', 'key', 'ca'] as const)
     check(tls === null || Boolean(tls[part]), `invalid tls: ${part} is missing`)
@@ -336,6 +340,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     engine,
     secret,
     tls,
+    waivesTls: options.tls === false,
     requestTimeoutMs,
     maxCommandWorkMs: commandLimit(options, 'maxCommandWorkMs'),
     workCredit,

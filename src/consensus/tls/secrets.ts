@@ -13,15 +13,22 @@ const SETTING = /^[\w .-]+(=[^=]|: )/
 /** One fixed cluster secret, those of a file, or none. */
 export type Secrets = Uint8Array | SecretFile | null
 
-/** Returns the secrets that are accepted now. The first is the one to present. */
+/** Returns the secrets that are accepted now. The first is the one to present. Each keeps its identity. */
 export function acceptedSecrets(secrets: Secrets): readonly Uint8Array[] {
   if (secrets instanceof SecretFile) return secrets.accepted
   return secrets === null ? [] : [secrets]
 }
 
+/** Calls the listener whenever a secret is no longer accepted. Returns a function that unsubscribes. */
+export function onSecretRemoved(secrets: Secrets, listener: () => void): () => void {
+  const listeners = secrets instanceof SecretFile ? secrets.removalListeners : null
+  listeners?.add(listener)
+  return () => listeners?.delete(listener)
+}
+
 /**
- * A file with one cluster secret, or two lines with one each: the first is presented, and both are accepted. Pass the
- * same object as the `secret` of a replica and of its servers. The replica reloads it together with its certificate.
+ * A file with one cluster secret, or two lines with one each: the first is presented, and both are accepted. Pass it as
+ * the `secret` of a replica, which reloads it together with its certificate. A removed secret loses its connections.
  */
 export class SecretFile {
   readonly #path: string
@@ -33,6 +40,8 @@ export class SecretFile {
   fingerprints: readonly string[] = []
   /** @internal Why the last reload failed, leaving the previous secrets in use; null if it succeeded. */
   refusal: string | null = null
+  /** @internal See {@link onSecretRemoved}. */
+  readonly removalListeners = new Set<() => void>()
 
   /** Reads the file. Rejects with an `EpaxosError` with code `configuration` if it is unreadable or invalid. */
   static async open(path: string): Promise<SecretFile> {
@@ -84,9 +93,12 @@ export class SecretFile {
       // Users without the secret can read the fingerprints, so testing a guess against one must be expensive.
       fingerprints.push(((await promisify(scrypt)(line, 'epaxos fingerprint', 3)) as Buffer).toString('hex'))
     }
-    this.#accepted = lines.map((line) => new TextEncoder().encode(line))
+    const before = this.#accepted
+    const given = lines.map((line) => new TextEncoder().encode(line))
+    this.#accepted = given.map((secret) => before.find((old) => Buffer.compare(old, secret) === 0) ?? secret)
     this.fingerprints = fingerprints
     this.#text = text
+    if (before.some((old) => !this.#accepted.includes(old))) for (const listener of this.removalListeners) listener()
   }
 }
 

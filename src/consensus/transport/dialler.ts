@@ -244,6 +244,11 @@ export class Dialler {
     if (this.#link?.stage === 'up') this.#end(this.#link)
   }
 
+  /** Like {@link drop}, but also ends a handshake. */
+  reconnect(): void {
+    if (this.#link !== null) this.#end(this.#link)
+  }
+
   /**
    * Ends the link and dials no more. `down` is reported before this returns if the link was up, and nothing afterwards.
    * Resolves when the socket is closed.

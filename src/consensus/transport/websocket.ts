@@ -5,7 +5,7 @@ import { EpaxosError, ErrorCode, reasonOf } from '../../core/base/errors.ts'
 import { START_NONCE_BYTES } from '../../core/codec/primitives/limits.ts'
 import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS } from '../codec/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
-import type { Secrets } from '../tls/secrets.ts'
+import { onSecretRemoved, type Secrets } from '../tls/secrets.ts'
 import { type Schedule, systemSchedule } from './backoff.ts'
 import { type Dialled, dialPeer, greet } from './dial.ts'
 import { Dialler } from './dialler.ts'
@@ -121,6 +121,7 @@ export class WebSocketTransport implements Transport {
   #listener: Listener | null = null
   #handlers: TransportHandlers | null = null
   #stage: 'new' | 'running' | 'closed' = 'new'
+  #unsubscribe = () => {}
 
   /** Throws an `EpaxosError` with code `configuration` for an impossible identity or address. */
   constructor(options: WebSocketTransportOptions) {
@@ -144,6 +145,11 @@ export class WebSocketTransport implements Transport {
     await listener.listen(chosen, listen, tls)
     if (this.#isClosed) return listener.close()
     this.#stage = 'running'
+    // Nearly all links are as old as the removed secret, so all are closed, and the peers prove a secret again.
+    this.#unsubscribe = onSecretRemoved(secret, () => {
+      listener.become(this.#identity)
+      for (const dialler of this.#diallers.values()) dialler.reconnect()
+    })
     for (const [peer, route] of this.#routes) this.#dial(peer, route)
   }
 
@@ -212,6 +218,7 @@ export class WebSocketTransport implements Transport {
   async close(): Promise<void> {
     if (!this.#isClosed) {
       this.#stage = 'closed'
+      this.#unsubscribe()
       this.#listener?.close()
       this.#endProbes(new EpaxosError('closed', 'the replica is being closed'))
       this.#hangUp()

@@ -2,6 +2,7 @@ import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
 import { GroupReader } from '../../consensus/execution/group-reader.ts'
 import { encodeGroup, GROUP_HEADER_BYTES, GroupKind, OPENED_MARK } from '../../consensus/execution/groups.ts'
 import { decodeWatch, isWatch } from '../../consensus/execution/watch.ts'
+import { isLoopback } from '../../consensus/node/base/addresses.ts'
 import { type Logger, SILENT } from '../../consensus/node/base/logger.ts'
 import {
   type ReadMode,
@@ -10,7 +11,8 @@ import {
   type Respond,
   refusalBy,
 } from '../../consensus/node/base/requests.ts'
-import { acceptedSecrets, type Secrets } from '../../consensus/tls/secrets.ts'
+import { checkedSecrets } from '../../consensus/node/options.ts'
+import { acceptedSecrets, onSecretRemoved, type Secrets } from '../../consensus/tls/secrets.ts'
 import { writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { USERS_KEY } from '../../store/commands/operations.ts'
@@ -37,13 +39,29 @@ const ZERO_KEY = new Uint8Array(KEY_BYTES)
 /** The maximum number of networks remembered per user; beyond it, the oldest is evicted. */
 const MAX_NETWORKS = 10_000
 
+/**
+ * Returns the secret of a client port, which is that of the replica by default. Throws an `EpaxosError` with code
+ * `configuration` if it is too short, or if the host is beyond loopback and the secret or TLS is missing.
+ */
+export function secretOfPort({ security }: Requests, host: string, given: Secrets | string | undefined): Secrets {
+  const secret = given === undefined ? security.secrets : checkedSecrets(given)
+  if (secret === null && !isLoopback(host)) {
+    const what = `a secret is required to serve clients on a non-loopback address (${host})`
+    throw new EpaxosError(ErrorCode.configuration, what)
+  }
+  const refusal = security.refusalOf(host)
+  if (refusal !== null) throw refusal
+  return secret
+}
+
 /** Authenticates the clients of a port, by the secret or as users. With neither configured, the port is open. */
 export class Accounts {
-  readonly secret: Secret
+  /** Null if the port has no secret. */
+  readonly secrets: Secrets
   /** The principal of a client that has not authenticated. */
   readonly anonymous: Principal
-  /** The principal of a client that knows the secret. */
-  readonly administrator: Principal
+  /** The digest of each secret, and the principal of the clients that know it. */
+  readonly #administrators = new WeakMap<Uint8Array, Administrator>()
   readonly #replica: Requests
   readonly #users: Users | null
   readonly #shards: ShardMap | null
@@ -72,14 +90,30 @@ export class Accounts {
     this.#replica = replica
     this.#users = localUsers(replica)
     this.#logger = logger
-    this.secret = new Secret(secret)
+    this.secrets = secret
     this.anonymous = new Principal(replica, this.#shards, null, () => this.isOpen)
-    this.administrator = new Principal(replica, this.#shards, null, () => true)
   }
 
   /** Whether every client that reaches the port has full access. */
   get isOpen(): boolean {
-    return !this.secret.isNeeded && (this.#users?.size ?? 0) === 0
+    return this.secrets === null && (this.#users?.size ?? 0) === 0
+  }
+
+  /** The principal of a client that has presented these bytes; null unless they are an accepted secret. */
+  administrator(candidate: Uint8Array): Principal | null {
+    const given = digest(candidate)
+    for (const secret of acceptedSecrets(this.secrets)) {
+      const known = this.#administrators.get(secret) ?? this.#newAdministrator(secret)
+      if (timingSafeEqual(given, known.digest)) return known.principal
+    }
+    return null
+  }
+
+  #newAdministrator(secret: Uint8Array): Administrator {
+    const isAccepted = () => this.secrets === secret || acceptedSecrets(this.secrets).includes(secret)
+    const made = { digest: digest(secret), principal: new Principal(this.#replica, this.#shards, null, isAccepted) }
+    this.#administrators.set(secret, made)
+    return made
   }
 
   /** The principal, if this password was already verified from this network; otherwise null: call {@link login}. */
@@ -167,7 +201,7 @@ export class Accounts {
   checkChange(name: string, roles: Roles | null): void {
     const others = [...(this.#users?.all.values() ?? [])].filter((user) => user.name !== name)
     const left = [...others.map((user) => user.roles), ...(roles === null ? [] : [roles])]
-    if (this.secret.isNeeded || left.length === 0 || left.some((each) => each.has(Role.admin))) return
+    if (this.secrets !== null || left.length === 0 || left.some((each) => each.has(Role.admin))) return
     const why = 'without a secret, at least one user must have the admin role for all keys'
     throw new EpaxosError(ErrorCode.badChange, why)
   }
@@ -177,7 +211,11 @@ export class Accounts {
     this.#listeners.set(listener, principal)
     // The user may have changed while the password was being checked.
     if (!principal.isValid) queueMicrotask(() => this.#end(listener))
-    return () => this.#listeners.delete(listener)
+    const unsubscribe = onSecretRemoved(this.secrets, () => principal.isValid || this.#end(listener))
+    return () => {
+      unsubscribe()
+      this.#listeners.delete(listener)
+    }
   }
 
   /** Logs user changes and notifies the listeners of invalid principals. Call it after each turn of the replica. */
@@ -273,28 +311,9 @@ export class Accounts {
   }
 }
 
-/** The shared secret that clients must present, if one is configured. */
-class Secret {
-  readonly #secrets: Secrets
-  readonly #digests = new WeakMap<Uint8Array, Uint8Array>()
-
-  constructor(secret: Secrets) {
-    this.#secrets = secret
-  }
-
-  get isNeeded(): boolean {
-    return this.#secrets !== null
-  }
-
-  /** Whether these bytes are an accepted secret; always true if there is none. */
-  is(candidate: Uint8Array): boolean {
-    if (this.#secrets === null) return true
-    const given = digest(candidate)
-    return acceptedSecrets(this.#secrets).some((secret) => {
-      if (!this.#digests.has(secret)) this.#digests.set(secret, digest(secret))
-      return timingSafeEqual(given, this.#digests.get(secret) as Uint8Array)
-    })
-  }
+interface Administrator {
+  readonly digest: Uint8Array
+  readonly principal: Principal
 }
 
 /** Digests have a fixed length, so that the duration of a comparison reveals nothing. */
@@ -339,7 +358,7 @@ export class Principal {
     return this.#users?.find(user.name) === user ? user.roles : NO_ROLES
   }
 
-  /** False if the client is not authenticated, or its user has been changed or removed. */
+  /** False if the client is not authenticated, its user has been changed or removed, or its secret was removed. */
   get isValid(): boolean {
     return this.user === null ? this.#isTrusted() : this.#users?.find(this.user.name) === this.user
   }

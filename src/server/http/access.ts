@@ -55,7 +55,7 @@ export class Access {
     if (origin !== '' && !this.#origins.has(origin.toLowerCase())) {
       throw new EpaxosError(ErrorCode.forbidden, 'origin not allowed: it must be listed in --allowed-origins')
     }
-    if (origin !== '' || this.#accounts.secret.isNeeded || host === '') return
+    if (origin !== '' || this.#accounts.secrets !== null || host === '') return
     const name = host.toLowerCase().replace(/:\d*$/, '')
     if (isIP(name.replace(/^\[|\]$/g, '')) === 0 && !this.#hosts.has(name)) {
       throw new EpaxosError(
@@ -78,7 +78,8 @@ export class Access {
     const isBasic = scheme.toLowerCase() === 'basic'
     // Node's parser returns each byte of a line as one character.
     const bytes = Buffer.from(encoded, isBasic ? 'base64' : 'latin1')
-    if (!isBasic && accounts.secret.isNeeded && accounts.secret.is(bytes)) return accounts.administrator
+    const administrator = isBasic ? null : accounts.administrator(bytes)
+    if (administrator !== null) return administrator
     const [, name, password] = /^([^:]+):(.*)$/s.exec(bytes.toString()) ?? []
     if (name !== undefined && password !== undefined) {
       return accounts.known(name, password, address) ?? accounts.login(name, password, address)

@@ -273,7 +273,7 @@ export class Routes {
     void sendChanges(reply, principal, asked, this.#listeners)
   }
 
-  /** Aborts a streamed response when its user is changed or removed. */
+  /** Aborts a streamed response when its user is changed or removed, or its secret is removed. */
   #endWith({ principal, reply }: HttpCall): void {
     if (!reply.open) return
     reply.response.once(

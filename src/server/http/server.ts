@@ -4,18 +4,16 @@ import type { Socket } from 'node:net'
 import { systemRuntime } from '../../consensus/base/runtime.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
-import { isLoopback } from '../../consensus/node/base/addresses.ts'
 import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger } from '../../consensus/node/base/logger.ts'
 import { type Requests, requestsOf } from '../../consensus/node/base/requests.ts'
-import { checkedSecrets } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
 import type { SecretFile, Secrets } from '../../consensus/tls/secrets.ts'
 import { listen } from '../../consensus/transport/links.ts'
 import { UnauthenticatedConnections, watchHandshakes } from '../../consensus/transport/unauthenticated.ts'
 import { WsAcceptor } from '../../consensus/transport/ws-acceptor.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import { Accounts } from '../auth/accounts.ts'
+import { Accounts, secretOfPort } from '../auth/accounts.ts'
 import { hangUpOnOutage } from '../outages.ts'
 import { ERROR_MAPPINGS } from '../outcomes.ts'
 import { ShardMap } from '../shards.ts'
@@ -70,7 +68,7 @@ export interface ServeOptions {
   /** Where to listen; port 0 lets the system choose. */
   readonly host: string
   readonly port: number
-  /** The secret that clients must present: at least 8 bytes; a string is encoded as UTF-8. Absent or null for none. */
+  /** The secret that clients must present: at least 8 bytes, or null for none. Default: that of the replica. */
   readonly secret?: Uint8Array | string | SecretFile | null
   /** Web origins allowed besides the replica's own, e.g. `https://example.org`. */
   readonly allowedOrigins?: readonly string[]
@@ -114,7 +112,8 @@ export interface ClientServer {
 /**
  * Serves a replica to clients: HTTP and the client library's WebSocket on one port. It can be called while the replica
  * is still replaying its journal; requests are refused until the replica is ready. Rejects with an `EpaxosError` with
- * code `configuration` for invalid options, including a non-loopback address without a secret.
+ * code `configuration` for invalid options, including a non-loopback address without a secret, or without TLS
+ * (see `ReplicaOptions.tls`).
  */
 export function serveClients(replica: Replica, options: ServeOptions): Promise<ClientServer>
 /** @internal */
@@ -129,13 +128,7 @@ export async function serveClients(given: Replica | Requests, options: ServeOpti
       `invalid listen address: must be a host and a port from 0 to 65535, got ${host}, ${wanted}`,
     )
   }
-  const secret = checkedSecrets(options.secret)
-  if (secret === null && !isLoopback(options.host)) {
-    throw new EpaxosError(
-      ErrorCode.configuration,
-      `a secret is required to serve clients on a non-loopback address (${options.host})`,
-    )
-  }
+  const secret = secretOfPort(replica, host, options.secret)
   const server = new ClientPort(replica, { ...options, secret })
   const port = await server.listen()
   const close = () => server.close()
@@ -183,7 +176,7 @@ class ClientPort {
     this.accounts = new Accounts(replica, secret, logger, this.shards)
     this.access = new Access(replica, this.accounts, host, allowedOrigins, openPaths)
     this.diagnostics = new Diagnostics(replica)
-    this.#webSockets = new ClientWebSockets(replica, this.accounts, secret, logger)
+    this.#webSockets = new ClientWebSockets(replica, this.accounts, logger)
     this.#routes = new Routes(this)
     this.#server = this.#createServer()
   }

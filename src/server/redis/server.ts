@@ -1,11 +1,10 @@
 import { createServer, type Server, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
 import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
-import { formatAddress, isLoopback } from '../../consensus/node/base/addresses.ts'
+import { formatAddress } from '../../consensus/node/base/addresses.ts'
 import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger, SILENT } from '../../consensus/node/base/logger.ts'
 import { type Requests, requestsOf } from '../../consensus/node/base/requests.ts'
-import { checkedSecrets } from '../../consensus/node/options.ts'
 import type { Replica } from '../../consensus/node/replica.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
 import type { SecretFile, Secrets } from '../../consensus/tls/secrets.ts'
@@ -17,7 +16,7 @@ import type { ChannelKind } from '../../store/encoding/message-command.ts'
 import { RespWriter } from '../../store/encoding/resp-writer.ts'
 import { localKeys } from '../../store/requests.ts'
 import type { Principal } from '../auth/accounts.ts'
-import { Accounts } from '../auth/accounts.ts'
+import { Accounts, secretOfPort } from '../auth/accounts.ts'
 import { hangUpOnOutage } from '../outages.ts'
 import { ShardMap } from '../shards.ts'
 import { applyToClients } from './admin/clients.ts'
@@ -76,7 +75,7 @@ export interface RedisOptions {
   readonly singleMaster?: boolean
   /** The entries `FIRST-LAST=HOST:PORT` of all shards, as for `--redis-shards` (docs/shards.md). None by default. */
   readonly shards?: readonly string[]
-  /** The password of the `default` user: at least 8 bytes; a string is encoded as UTF-8. Absent or null for none. */
+  /** The password of the `default` user: at least 8 bytes, or null for none. Default: the secret of the replica. */
   readonly secret?: Uint8Array | string | SecretFile | null
   /** The maximum number of open connections; no limit if absent. */
   readonly maxConnections?: number
@@ -97,7 +96,7 @@ export interface RedisServer {
 /**
  * Serves a replica to Redis clients, over RESP2 and RESP3. It can be called while the replica is still replaying its
  * journal; commands fail with `LOADING` until the replica is ready. Rejects with an `EpaxosError` with code
- * `configuration` for invalid options, a non-loopback address without a secret, or a custom state machine.
+ * `configuration` for invalid options, a non-loopback address without a secret or TLS, or a custom state machine.
  */
 export function serveRedis(replica: Replica, options: RedisOptions): Promise<RedisServer>
 /** @internal */
@@ -106,11 +105,7 @@ export async function serveRedis(given: Replica | Requests, options: RedisOption
   const replica = requestsOf(given)
   if (localKeys(replica) === null)
     throw new EpaxosError(ErrorCode.configuration, 'the Redis server requires a replica that runs a KeyValueStore')
-  const secret = checkedSecrets(options.secret)
-  if (secret === null && !isLoopback(options.host)) {
-    const what = `a secret is required to serve Redis clients on a non-loopback address (${options.host})`
-    throw new EpaxosError(ErrorCode.configuration, what)
-  }
+  const secret = secretOfPort(replica, options.host, options.secret)
   if (options.masterName !== undefined && !/^\S+$/.test(options.masterName)) {
     const what = `invalid master name: must be one word, got ${JSON.stringify(options.masterName)}`
     throw new EpaxosError(ErrorCode.configuration, what)

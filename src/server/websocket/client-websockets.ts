@@ -90,7 +90,8 @@ type Principal = Pick<Requests, 'submit' | 'read'>
 export interface Authenticator {
   readonly isOpen: boolean
   readonly anonymous: Principal
-  readonly administrator: Principal
+  readonly secrets: Secrets
+  administrator(secret: Uint8Array): Principal | null
   computed<Result>(result: Promise<Result>): Promise<Result>
   challenge(name: string): Pick<Exchange, 'salt' | 'iterations'>
   prove(
@@ -169,7 +170,6 @@ class ClientConnection {
 export class ClientWebSockets {
   readonly #replica: Requests
   readonly #accounts: Authenticator
-  readonly #secret: Secrets
   readonly #logger: Logger
   readonly #runtime: Runtime
   readonly #connections = new Set<ClientConnection>()
@@ -179,16 +179,9 @@ export class ClientWebSockets {
   /** The number of connections dropped for a protocol violation, a failed handshake, or the memory budget. */
   dropped = 0
 
-  constructor(
-    replica: Requests,
-    accounts: Authenticator,
-    secret: Secrets,
-    logger: Logger,
-    runtime: Runtime = systemRuntime,
-  ) {
+  constructor(replica: Requests, accounts: Authenticator, logger: Logger, runtime: Runtime = systemRuntime) {
     this.#replica = replica
     this.#accounts = accounts
-    this.#secret = secret
     this.#logger = logger
     this.#runtime = runtime
     this.#sentUrls = replica.clientUrls
@@ -365,10 +358,12 @@ export class ClientWebSockets {
     if (user !== '') return this.#onUser(connection, hello)
     if (this.#accounts.isOpen) return this.#admit(connection, clusterId, this.#accounts.anonymous)
     connection.stage = 'proving'
-    const proving = acceptedSecrets(this.#secret).map((secret) => proofOf(secret, connection.nonce))
+    const secrets = acceptedSecrets(this.#accounts.secrets)
+    const proving = secrets.map((secret) => proofOf(secret, connection.nonce))
     const expected = await this.#accounts.computed(Promise.all(proving))
-    const isRight = expected.some((one) => proof.length === one.length && timingSafeEqual(proof, one))
-    if (isRight) this.#admit(connection, clusterId, this.#accounts.administrator)
+    const proved = secrets[expected.findIndex((one) => proof.length === one.length && timingSafeEqual(proof, one))]
+    const principal = proved === undefined ? null : this.#accounts.administrator(proved)
+    if (principal !== null) this.#admit(connection, clusterId, principal)
     else
       this.#refuse(
         connection,
@@ -425,7 +420,7 @@ export class ClientWebSockets {
     connection.stage = 'admitted'
     connection.principal = principal
     connection.unsubscribe = this.#accounts.onInvalidated(principal, () =>
-      this.#drop(connection, 'user was changed or removed'),
+      this.#drop(connection, 'user was changed or removed, or secret was removed'),
     )
     connection.socket.markAuthenticated()
     connection.socket.send(this.#welcome(proof))

@@ -63,7 +63,7 @@ export class InProcessServer implements InProcessPort<never> {
   }
 
   #start(): ClientWebSockets {
-    const connections = new ClientWebSockets(this.#replica, trusting(this.#entry), null, SILENT, this.runtime)
+    const connections = new ClientWebSockets(this.#replica, trusting(this.#entry), SILENT, this.runtime)
     this.#replica.onTurn(() => connections.flush())
     return connections
   }
@@ -77,7 +77,8 @@ function trusting(entry: Authenticator['anonymous']): Authenticator {
   return {
     isOpen: true,
     anonymous: entry,
-    administrator: entry,
+    secrets: null,
+    administrator: () => null,
     computed: (result) => result,
     challenge: noUsers,
     prove: noUsers,

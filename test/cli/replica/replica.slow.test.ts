@@ -206,7 +206,7 @@ test('listens beyond loopback only with a secret, for peers and for clients', ()
 
     const secret = 'a secret of many bytes'
     const open = { ...endpoint, args: with_(args, '--client', everywhere) }
-    const cli = await start(open, [], { env: { EPAXOS_SECRET: secret } })
+    const cli = await start(open, ['--no-tls'], { env: { EPAXOS_SECRET: secret } })
     assert.is(cli.logs.filter(({ msg }) => /if clients cannot reach that, set --advertise/.test(String(msg))).length, 1)
     assert.is((await runCli(['put', 'k', 'v', '--url', endpoint.url])).code, 4)
     assert.is(
@@ -237,7 +237,7 @@ test('advertises the given URL, and never an address that stands for every host'
       args: with_(endpoint.args, '--client', `0.0.0.0:${endpoint.client.split(':')[1]}`),
     }
     const advertised = async (settings: Endpoint, env: Record<string, string>) => {
-      const cli = await start(settings, [], { env })
+      const cli = await start(settings, ['--no-tls'], { env })
       const status = await runCli(['status', '--json', '--no-learn', '--url', endpoint.url], { env: secret })
       await cli.kill('SIGTERM')
       return (JSON.parse(status.stdout) as [{ replicas: [{ client: string }] }])[0].replicas[0].client

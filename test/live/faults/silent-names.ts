@@ -27,7 +27,9 @@ const silent = createSocket('udp4').bind(53, '127.0.0.1')
 
 function start(id: number): Cli {
   const where = ['--peers', PEERS, '--client', `127.0.0.1:${7001 + id}`, '--data', join(folder, `${id}`)]
-  return new Cli(['replica', '--id', `${id}`, ...where], { env: { EPAXOS_SECRET: 'known to replicas only' } })
+  return new Cli(['replica', '--id', `${id}`, ...where, '--no-tls'], {
+    env: { EPAXOS_SECRET: 'known to replicas only' },
+  })
 }
 
 async function untilReady(...ids: number[]): Promise<void> {

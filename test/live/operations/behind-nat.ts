@@ -23,7 +23,7 @@ const urlOf = (id: number) => `${certs ? 'https' : 'http'}://203.0.113.${id + 1}
 
 function portFlags(id: number): string[] {
   const files = `${certs}/203.0.113.${id + 1}`
-  const tls = certs ? ['--tls-cert', `${files}.crt`, '--tls-key', `${files}.key`] : []
+  const tls = certs ? ['--tls-cert', `${files}.crt`, '--tls-key', `${files}.key`] : ['--no-tls']
   return ['--client', `10.0.0.${id + 1}:7001`, '--advertise', urlOf(id), ...tls]
 }
 

@@ -50,7 +50,7 @@ class Port {
       soon: (action: () => void) => void this.due.push(action),
     }
     Object.assign(replica.budget, { scheduler: new Scheduler(runtime) })
-    this.webSockets = new ClientWebSockets(replica, accounts, null, SILENT, runtime)
+    this.webSockets = new ClientWebSockets(replica, accounts, SILENT, runtime)
   }
 
   /**

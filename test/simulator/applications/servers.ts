@@ -44,7 +44,7 @@ export class Servers {
     }
     this.replica = replica
     this.#run = run
-    this.webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), null, logger, runtime)
+    this.webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), logger, runtime)
     replica.onTurn(() => this.webSockets.flush())
     replica.onOutage(() => this.webSockets.close())
     const options = { ...redis, host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }

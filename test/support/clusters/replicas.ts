@@ -20,6 +20,8 @@ export interface ReplicasOptions {
   readonly durability?: 'memory' | 'fsync'
   readonly forwarding?: boolean
   readonly secret?: string
+  /** False lets servers listen beyond loopback. */
+  readonly tls?: false
   readonly allowedOrigins?: readonly string[]
   /** The default is long enough that no request times out, however busy the machine is. */
   readonly requestTimeoutMs?: number
@@ -113,12 +115,12 @@ export class Replicas {
       advertise: advertise?.[id] || this.url(id),
       ...(this.#folder === null ? {} : { data: join(this.#folder, String(id)) }),
       ...(secret === undefined ? {} : { secret }),
+      ...(this.#options.tls === false && { tls: false }),
       ...(this.#options.onFailure && { onFailure: this.#options.onFailure }),
     })
     const server = await serveClients(replica, {
       host: '127.0.0.1',
       port: this.port(id),
-      secret: secret ?? null,
       allowedOrigins,
     })
     this.served[id] = { replica, server, url: this.url(id) }

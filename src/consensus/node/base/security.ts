@@ -1,3 +1,4 @@
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Credentials } from '../../tls/credentials.ts'
 import { SecretFile, type Secrets } from '../../tls/secrets.ts'
 import { isLoopback } from './addresses.ts'
@@ -12,10 +13,19 @@ const DAY_MS = 86_400_000
 /** A warning that still applies is logged again after this time. */
 const REPEAT_MS = DAY_MS
 
+export function tlsMissing(host: string, more = ''): EpaxosError {
+  const what = `listening beyond loopback (${host}) needs TLS, or the secret and the data are sent in clear`
+  const secure = 'set --tls-cert, --tls-key and --tls-ca (see `epaxos certs`), or --no-tls on a trusted network'
+  return new EpaxosError(ErrorCode.configuration, `${what}: ${secure}; in the library, tls or tls: false${more}`)
+}
+
 /** The certificate and the secrets of a replica's ports, and the security warnings for the operator. */
 export class Security {
   /** Null without TLS. */
   readonly tls: Credentials | null
+  readonly secrets: Secrets
+  /** Whether listening beyond loopback needs TLS. */
+  readonly requiresTls: boolean
   readonly #secretFile: SecretFile | null
   readonly #logger: Logger
   /** The kinds of connections that are served on a non-loopback address. */
@@ -23,7 +33,9 @@ export class Security {
   readonly #loggedAtMs = new Map<string, number>()
   #isRefreshing = false
 
-  constructor(tls: Credentials | null, logger: Logger, secrets: Secrets = null) {
+  constructor(tls: Credentials | null, logger: Logger, secrets: Secrets = null, requiresTls = false) {
+    this.secrets = secrets
+    this.requiresTls = requiresTls
     this.#secretFile = secrets instanceof SecretFile ? secrets : null
     this.tls = tls
     this.#logger = logger
@@ -38,6 +50,11 @@ export class Security {
   get status(): { certificateUntil: string | null; secrets: readonly string[]; warnings: readonly string[] } {
     const certificateUntil = this.tls === null ? null : new Date(this.tls.expiresAtMs).toISOString()
     return { certificateUntil, secrets: this.#secretFile?.fingerprints ?? [], warnings: this.warnings }
+  }
+
+  /** The error for a port on this host; null if it may be opened. */
+  refusalOf(host: string): EpaxosError | null {
+    return this.requiresTls && this.tls === null && !isLoopback(host) ? tlsMissing(host) : null
   }
 
   /** Records that a port is open on the host, for the warning about missing TLS. */

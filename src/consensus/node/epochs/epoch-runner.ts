@@ -198,6 +198,7 @@ export class EpochRunner {
       this.reconfiguration.start()
       this.upgrade.start()
       this.fileWatch?.start()
+      if (this.#options.bootstrapGuard?.refusal !== undefined) await this.node.bootstrapGuard?.contacted
     } catch (error) {
       await this.node.member?.close()
       await this.#release()

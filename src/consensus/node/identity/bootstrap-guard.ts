@@ -25,6 +25,8 @@ export interface BootstrapRules {
   readonly initialMember: MemberIdentity | null
   /** Whether the replica stops, instead of waiting, if a cluster lists it with a different directory. */
   readonly exits: boolean
+  /** Why the replica must not bootstrap. Its start fails with this, unless an existing cluster contacts it. */
+  readonly refusal?: Error
 }
 
 /** Returns null for a learner. */
@@ -37,9 +39,9 @@ export function asMember(identity: Identity): MemberIdentity | null {
  * Returns the initial identity of a replica with a new directory. It starts as a learner if it must not bootstrap, or
  * if it would bootstrap alone and therefore immediately. A replica on port 0 cannot be known to any cluster.
  */
-export function firstOf(identity: Identity, { initialMember }: BootstrapRules): Identity {
+export function firstOf(identity: Identity, { initialMember, refusal }: BootstrapRules): Identity {
   const isAlone = initialMember?.members.members.length === 1 && parseAddress(initialMember.address).port !== 0
-  return initialMember === null || isAlone ? { ...identity, members: null, id: -1 } : identity
+  return initialMember === null || isAlone || refusal !== undefined ? { ...identity, members: null, id: -1 } : identity
 }
 
 export interface BootstrapGuardOptions extends BootstrapRules {
@@ -81,6 +83,7 @@ export class BootstrapGuard {
   #loggedReason = ''
   #stopped = false
   #stopTimer = () => {}
+  readonly #contact = Promise.withResolvers<void>()
 
   constructor(options: BootstrapGuardOptions) {
     this.#options = options
@@ -92,6 +95,11 @@ export class BootstrapGuard {
     if (waits) this.#wait()
   }
 
+  /** Resolves once a cluster has contacted this replica, or it closes. Rejects with the `refusal` of the rules. */
+  get contacted(): Promise<void> {
+    return this.#contact.promise
+  }
+
   #wait(): void {
     this.#waits = true
     if (!this.#stopped) this.#stopTimer = this.#options.clock.every(POLL_MS, () => this.#poll())
@@ -100,6 +108,7 @@ export class BootstrapGuard {
   /** Called when the replica has become a member, or closes. */
   stop(): void {
     this.#stopped = true
+    this.#contact.resolve()
     this.#stopTimer()
   }
 
@@ -111,6 +120,7 @@ export class BootstrapGuard {
     this.#lastContactMs = atMs
     if (!this.#wasDialled) this.#firstMs = atMs
     this.#wasDialled = true
+    this.#contact.resolve()
     // A change that adds this replica dials it under a higher id than before.
     const isChange = before !== undefined && this.#isHere(before) && before.as < as
     if (!isChange) this.#diallers.set(claim.id, { claim, as, atMs, times: before?.as === as ? before.times + 1 : 1 })
@@ -159,7 +169,7 @@ export class BootstrapGuard {
   }
 
   #poll(): void {
-    const { initialMember, clock, logger, bootstrap, isLearning } = this.#options
+    const { initialMember, clock, logger, bootstrap, isLearning, refusal } = this.#options
     const nowMs = clock.now()
     if (isLearning()) this.#lastContactMs = nowMs
     const silentMs = nowMs - this.#lastContactMs
@@ -170,6 +180,7 @@ export class BootstrapGuard {
       logger.warn({}, reason)
     }
     if (initialMember === null || isLearning() || silentMs < (this.#wasDialled ? GONE_MS : LISTEN_MS)) return
+    if (refusal !== undefined) return this.#contact.reject(refusal)
     // A single member would serve clients immediately. Several need each other, and any that kept its disk refuses.
     if (this.#wasDialled && initialMember.members.members.length === 1) return
     this.#waits = false

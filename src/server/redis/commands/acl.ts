@@ -31,7 +31,7 @@ function whoAmI({ session }: RedisCall): Plan {
 function list({ port }: RedisCall): Plan {
   return replying((out) => {
     const { accounts, replica } = port
-    const state = accounts.isOpen ? 'on nopass' : accounts.secret.isNeeded ? 'on' : 'off'
+    const state = accounts.isOpen ? 'on nopass' : accounts.secrets === null ? 'off' : 'on'
     const users = names(port).map((name) => lineOf(localUsers(replica)?.find(name) as User))
     out.texts([`user ${DEFAULT_USER} ${state} ~* &* +@all`, ...users])
   })

@@ -34,7 +34,7 @@ function client(id = 0, server = servers[id] as RedisServer): Client {
 }
 
 test.before(async () => {
-  replicas = await Replicas.open({ count: 3, availableMemoryBytes: 1 << 30 })
+  replicas = await Replicas.open({ count: 3, availableMemoryBytes: 1 << 30, tls: false })
   servers = await Promise.all([0, 1, 2].map((id) => serve(id)))
   guarded = await serve(0, { secret: SECRET })
 })
@@ -259,7 +259,7 @@ test('as a Sentinel, names this replica if it is ready, and announces when anoth
 })
 
 test('a wildcard address is never advertised: clients get the local address of their connection', async () => {
-  const others = await Replicas.open({ count: 3 })
+  const others = await Replicas.open({ count: 3, tls: false })
   const everywhere = ['0.0.0.0', '::', '::'].map((host, id) =>
     serveRedis(others.replica(id), { host, port: 0, secret: SECRET }),
   )
