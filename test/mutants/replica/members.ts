@@ -141,7 +141,7 @@ export const MEMBERS: readonly Mutant[] = [
   },
   {
     name: 'an initial member with an empty disk bootstraps again',
-    patches: [{ file: NEWCOMER, from: 'initialMember === null || isAlone ?', to: 'initialMember === null ?' }],
+    patches: [{ file: NEWCOMER, from: 'initialMember === null || isAlone', to: 'initialMember === null' }],
     detector: EMPTIED,
   },
   {

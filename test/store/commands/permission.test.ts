@@ -163,7 +163,7 @@ test('a script carries roles that its user has', () => {
   const roles = rolesOf('write:w/', 'read:r/')
   assert.ok(may(roles, scriptCommand({ ...script, roles })))
   assert.ok(may(roles, scriptCommand({ ...script, roles: rolesOf('read:w/1') })))
-  for (const more of [null, ALL_ROLES, rolesOf('write:r/'), rolesOf('read:')]) {
+  for (const more of [null, ALL_ROLES, rolesOf('write:r/'), rolesOf('read')]) {
     assert.not.ok(may(roles, scriptCommand({ ...script, roles: more })))
   }
   assert.ok(may(rolesOf('write'), scriptCommand({ ...script, roles: null })))
