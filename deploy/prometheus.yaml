@@ -4,6 +4,10 @@ rule_files:
   - alerts.yaml
 scrape_configs:
   - job_name: epaxos
+    # For a cluster without TLS, remove `scheme` and `tls_config`.
+    scheme: https
+    tls_config:
+      ca_file: ca.crt
     static_configs:
       - targets:
           - 10.0.0.1:7000

@@ -14,8 +14,11 @@ bootstrapUntil: 0
 
 # An existing Secret, whose key `secret` holds the cluster secrets, one per line.
 secretName: epaxos
-# An existing Secret with ca.crt, tls.crt and tls.key, as issued by cert-manager. Empty disables TLS.
+# An existing Secret with ca.crt, tls.crt and tls.key, as issued by cert-manager. An install requires it. It has no
+# default, so that an upgrade of a cluster without TLS never enables it.
 tlsSecretName: ""
+# False installs a cluster without TLS, for a trusted network.
+tls: true
 
 # The backup to bootstrap from: an existing PersistentVolumeClaim, and the path of the file in it.
 restore:

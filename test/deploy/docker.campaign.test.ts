@@ -1,8 +1,11 @@
-import { readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import * as assert from 'uvu/assert'
+import { PROGRAM } from '../support/cli.ts'
 import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
-import { pathOf } from './files.ts'
+import { EXTRACT_PREVIOUS, pathOf } from './files.ts'
 import { recipe, shell, untilOutput } from './shell.ts'
 
 const test = suite('the image and the Compose file, on Docker')
@@ -16,10 +19,13 @@ const env = {
   COMPOSE_PROJECT_NAME: PROJECT,
   EPAXOS_SECRET: 'a-secret-of-the-test',
 }
-const run = (script: string) => shell(script, { cwd: pathOf('..'), env })
+const cwd = mkdtempSync(join(tmpdir(), 'epaxos-docker-'))
+symlinkSync(pathOf('.'), join(cwd, 'deploy'))
+const run = (script: string) => shell(script, { cwd, env })
 
 test.after(async () => {
   if (env.DOCKER_HOST !== '') await run(`docker rm --force --volumes ${PROJECT}; ${COMPOSE} down --volumes --timeout 1`)
+  rmSync(cwd, { recursive: true })
 })
 
 onDocker('the image has the versions of the lock file, and no development packages', async () => {
@@ -32,12 +38,15 @@ onDocker('the image has the versions of the lock file, and no development packag
     assert.equal([locked[path]?.version, locked[path]?.dev], [version, undefined], path)
 })
 
-onDocker('Compose starts three replicas, which serve HTTP and Redis clients on the host', async () => {
+onDocker('Compose starts three replicas, which serve HTTP and Redis clients on the host, with TLS', async () => {
   await run(recipe('deploy', 'compose'))
   assert.is((await run(recipe('deploy', 'status'))).match(/:7000 +yes/g)?.length, 3)
   const commands = `AUTH ${env.EPAXOS_SECRET}\\r\\nSET greeting hello\\r\\nQUIT\\r\\n`
-  assert.is(await run(`exec 3<>/dev/tcp/127.0.0.1/6401; printf '${commands}' >&3; cat <&3`), '+OK\r\n+OK\r\n+OK')
-  assert.is(await run('dist/cli/main.js get greeting --url http://127.0.0.1:7002'), 'hello')
+  const redis = 'openssl s_client -quiet -verify_return_error -CAfile ca.crt -connect 127.0.0.1:6401'
+  assert.is(await run(`printf '${commands}' | ${redis}`), '+OK\r\n+OK\r\n+OK')
+  assert.is(await run(`${PROGRAM} get greeting --url https://127.0.0.1:7002 --tls-ca ca.crt`), 'hello')
+  await run(`${COMPOSE} up --wait --force-recreate`)
+  assert.is(await run(`${PROGRAM} get greeting --url https://127.0.0.1:7003 --tls-ca ca.crt`), 'hello')
 })
 
 onDocker('a running container serves again after its IP address has changed', async () => {
@@ -57,6 +66,17 @@ onDocker('the image creates a backup from the volume of a survivor', async () =>
   await run(`${COMPOSE} stop`)
   const output = await run(`${COMPOSE} run --rm a restore /tmp/last.backup --from-survivor /data`)
   assert.match(output, /last.backup: the state of \/data/)
+})
+
+onDocker('an upgrade of the Compose file of 0.6.0 leaves TLS off', async () => {
+  const url = '--url http://127.0.0.1:7001'
+  await run(`${COMPOSE} down --volumes --timeout 1; ${EXTRACT_PREVIOUS}
+    sed -i 's|image: epaxos|image: registry.example.org/epaxos:previous|' previous/deploy/compose.yaml
+    docker compose --file previous/deploy/compose.yaml up --wait
+    ${PROGRAM} put greeting old ${url}
+    ${COMPOSE} up --wait`)
+  assert.is(await run(`${PROGRAM} get greeting ${url}`), 'old')
+  assert.is((await run(recipe('deploy', 'status'))).match(/http:\/\/[abc]:7000 +yes/g)?.length, 3)
 })
 
 test.run()

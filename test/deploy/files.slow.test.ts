@@ -28,6 +28,10 @@ test('epaxos takes the command line of the unit, with the variables of a machine
   assert.equal({ id, data, bootstrap }, { id: 0, data: '/var/lib/epaxos', bootstrap: true })
   assert.is(secretFile, '/run/credentials/epaxos.service/secret')
   assert.is(client, (peers as string[])[0]?.replace('7100', '7000'))
+  for (const name of ['tlsCa', 'tlsCert', 'tlsKey']) {
+    const credential = String(settings[name]).replace(`${MACHINE.CREDENTIALS_DIRECTORY}/`, '')
+    assert.match(textOf('epaxos.service'), `LoadCredential=${credential}:`)
+  }
   const [, later = ''] = /After the first start: (.*)/.exec(textOf('replica.env')) ?? []
   assert.is((await settingsOf(line, { ...MACHINE, ...variablesOf(later) })).bootstrap, false)
 })
@@ -59,7 +63,8 @@ requiring(test, 'docker-compose')('Compose gives each replica its own volume and
   const config = (secret: string) =>
     spawnSync('docker-compose', args, { env: { ...process.env, EPAXOS_SECRET: secret }, encoding: 'utf8' })
   assert.match(config('').stderr, /set it to a long random string/)
-  const services = Object.values<Yaml>(parse(config('a long secret').stdout).services)
+  const all = parse(config('a long secret').stdout).services
+  const services = ['a', 'b', 'c'].map((name) => at(all, name))
   for (const service of services) assert.is(at(service, 'volumes', 0, 'target'), '/data')
   const own = services.flatMap((service) => [
     at(service, 'volumes', 0, 'source'),
@@ -75,7 +80,7 @@ function runHelm(...args: string[]): string {
 }
 
 function helm(command: string, values: string, ...flags: string[]): string {
-  return runHelm(command, pathOf('chart'), '--set', `image=epaxos,${values}`, ...flags)
+  return runHelm(command, pathOf('chart'), '--set', `image=epaxos,tlsSecretName=t,${values}`, ...flags)
 }
 
 /** Returns the rendered objects of one kind. */
@@ -93,7 +98,7 @@ function podOf(values: string, ...flags: string[]): Yaml {
 }
 
 requiring(test, 'helm')('Helm accepts the chart, and refuses values that would lose the quorum or the backup', () => {
-  const all = 'tlsSecretName=t,prometheus=true,storage.className=c,restore.claim=c,restore.file=f,survivor=s'
+  const all = 'prometheus=true,storage.className=c,restore.claim=c,restore.file=f,survivor=s'
   helm('lint', `replicas=0,${all}`, '--strict')
   throws(() => helm('template', 'redisPort=0'), /replicas/)
   throws(() => helm('template', 'replicas=3,restore.claim=c'), /restore.file is missing/)
@@ -101,6 +106,16 @@ requiring(test, 'helm')('Helm accepts the chart, and refuses values that would l
   throws(() => helm('template', 'replicas=3,restor.file=f'), /restor/)
   throws(() => helm('template', `replicas=3,bootstrapUntil=${Date.now()}`), /bootstrapUntil/)
   throws(() => helm('template', `replicas=3,${all}`), /survivor requires replicas=0/)
+})
+
+requiring(test, 'helm')('an install has TLS unless it is waived, and an upgrade does not enable it', () => {
+  const tlsOf = (values: string, ...flags: string[]) =>
+    helm('template', `replicas=3,${values}`, ...flags).match(/EPAXOS_TLS\w*|scheme: \w+/g)
+  assert.equal(tlsOf('tls=true'), ['EPAXOS_TLS_CA', 'EPAXOS_TLS_CERT', 'EPAXOS_TLS_KEY', 'scheme: HTTPS'])
+  assert.equal(tlsOf('tlsSecretName=,tls=false'), ['EPAXOS_TLS', 'scheme: HTTP'])
+  assert.equal(tlsOf('tlsSecretName=', '--is-upgrade'), ['scheme: HTTP'])
+  throws(() => tlsOf('tlsSecretName='), /tlsSecretName is missing.*set tls=false/)
+  throws(() => tlsOf('tls=false'), /mutually exclusive/)
 })
 
 requiring(test, 'helm')('a pod has no liveness probe, has time to drain, and is unchanged by scaling', () => {
@@ -180,7 +195,8 @@ requiring(test, 'helm')('as a dependency, each alias has its own names and pods,
       alias,
       condition: `${alias}.enabled`,
     }))
-    const values = aliases.map((alias) => [alias, { image: 'epaxos', replicas: 3, enabled: alias !== 'unused' }])
+    const common = { image: 'epaxos', replicas: 3, tls: false }
+    const values = aliases.map((alias) => [alias, { ...common, enabled: alias !== 'unused' }])
     writeFileSync(
       join(folder, 'Chart.yaml'),
       JSON.stringify({ apiVersion: 'v2', name: 'a', version: '1', dependencies }),

@@ -5,35 +5,11 @@ import { freshSeed, Random } from '../support/random.ts'
 import { requiring } from '../support/requirements.ts'
 import { suite } from '../support/suite.ts'
 import { rejects } from '../support/throws.ts'
-import { Namespace } from './namespace.ts'
+import { COUNTER, Namespace } from './namespace.ts'
 import { untilOutput } from './shell.ts'
 
 // The sequences run one at a time: on two cores, the pods of three clusters starve and calls time out.
 const test = suite('the operations of docs/kubernetes.md')
-
-/** Increments a counter until /tmp/stop exists. Each result must be one more than the last. */
-const COUNTER = `
-import { existsSync } from 'node:fs'
-import { setTimeout as pause } from 'node:timers/promises'
-
-const db = await connect('https://epaxos-clients:7000', options)
-const failures = []
-let count = 0
-let slowestMs = 0
-while (!existsSync('/tmp/stop')) {
-  const startedMs = Date.now()
-  try {
-    const value = await db.increment('count')
-    if (value !== count + 1) failures.push(value + ' after ' + count)
-    count = value
-  } catch (error) {
-    failures.push(new Date().toISOString() + ' ' + error.message)
-  }
-  slowestMs = Math.max(slowestMs, Date.now() - startedMs)
-  await pause(100)
-}
-await db.close()
-console.log(JSON.stringify({ count, failures, slowestMs }))`
 
 type Operation = (namespace: Namespace, size: number, random: Random) => Promise<unknown>
 
@@ -105,12 +81,11 @@ for (const [i, ordered] of ORDERS.entries()) {
   const names = sequence(random, ordered)
   requiring(test, 'TEST_KUBECONFIG')(`no call fails, and none is lost or doubled: ${names.join(', ')}`, () =>
     Namespace.use(async (namespace) => {
-      namespace.setValues({ tlsSecretName: 'epaxos-tls' })
-      await namespace.follow('certificate')
       await namespace.follow('install', { 600: '120' })
       const password = await namespace.run('kubectl exec epaxos-0 -- epaxos users add counter --roles write:count')
       const options = { user: 'counter', password, tls: { ca: await namespace.run('cat certs/ca.crt') } }
-      const counting = namespace.runClient(`const options = ${JSON.stringify(options)}${COUNTER}`)
+      const head = `const url = 'https://epaxos-clients:7000', options = ${JSON.stringify(options)}`
+      const counting = namespace.runClient(head + COUNTER)
       await Promise.race([counting, namespace.until('kubectl exec epaxos-0 -- epaxos get count', /\d/)])
       let size = 3
       await assertMembers(namespace, size)

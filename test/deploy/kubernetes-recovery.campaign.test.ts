@@ -23,7 +23,7 @@ const UNINSTALL =
 async function backUp(namespace: Namespace, fill: string): Promise<void> {
   await namespace.follow('install', ONE_POD)
   await namespace.runClient(`
-    const db = await connect('http://epaxos-clients:7000', { secret: process.env.EPAXOS_SECRET.trim() })
+    const db = await connect('https://epaxos-clients:7000', { secret: process.env.EPAXOS_SECRET.trim() })
     ${fill}
     await db.close()`)
   await namespace.follow('backup')
@@ -111,7 +111,7 @@ test('a wrong FLUSHALL is undone, and the writes before and after it are kept', 
   await namespace.follow('install')
   await namespace.run('kubectl exec epaxos-0 -- epaxos put before 1')
   await namespace.runClient(`
-    const redis = (await import('node:net')).connect(6379, 'epaxos-clients')
+    const redis = (await import('node:tls')).connect(6379, 'epaxos-clients')
     const send = (line) => new Promise((resolve) => redis.once('data', resolve).write(line + '\\r\\n'))
     await send('AUTH ' + process.env.EPAXOS_SECRET.trim())
     await send('FLUSHALL')
@@ -129,9 +129,9 @@ test('a pod with a new IP address serves while the DNS of its peers is stale', a
   await namespace.follow('install')
   const name = 'epaxos-2.epaxos.default.svc.cluster.local'
   const served = await namespace.runClient(`
-    const redis = (await import('node:net')).connect(6379, 'epaxos-clients')
+    const redis = (await import('node:tls')).connect(6379, 'epaxos-clients')
     redis.once('data', (reply) => redis.destroy() && console.log(String(reply))).write('GET a\\r\\n')
-    console.log(await (await fetch('http://${name}:7000/metrics')).text())`)
+    console.log(await (await fetch('https://${name}:7000/metrics')).text())`)
   for (const line of [/^-NOAUTH/m, /^epaxos_ready\S* 1/m]) assert.match(served, line)
 
   await pause(DNS_CACHE_MS)
@@ -152,7 +152,7 @@ test('with a quarter of a core, no pod restarts in a restore of 221 MiB or under
   await namespace.run(`${UPLOAD} < epaxos.backup`)
   namespace.setValues({ resources: { requests: { cpu: '50m' }, limits: { cpu: '250m' } }, env: {} })
   await namespace.follow('restore')
-  const urls = [0, 1, 2].map((i) => `--url http://restored-${i}.restored:7000`).join(' ')
+  const urls = [0, 1, 2].map((i) => `--url https://restored-${i}.restored:7000`).join(' ')
   const bench = `epaxos bench ${urls} --outstanding 20000 --conflicts 100 --seconds 70`
   // The benchmark exits with 1 if the replicas refuse commands.
   console.log(await namespace.run(`kubectl exec tools -- env EPAXOS_SECRET=$(cat secret) ${bench} || [ $? = 1 ]`))

@@ -4,7 +4,7 @@ import { blocksOf } from '../docs/page.ts'
 import { requiring } from '../support/requirements.ts'
 import { sideBySide } from '../support/side-by-side.ts'
 import { rejects } from '../support/throws.ts'
-import { Namespace, ONE_POD } from './namespace.ts'
+import { Namespace, NO_TLS, ONE_POD } from './namespace.ts'
 
 const suite = sideBySide('the settings of the chart on Kubernetes', 2)
 
@@ -63,16 +63,15 @@ test('the pods of a release get different zones, or different nodes if there are
   })
 })
 
-test('a release with the longest name runs under another UID', async (namespace) => {
+test('a release with the longest name runs under another UID, and without TLS', async (namespace) => {
   namespace.setValues({ podSecurityContext: { runAsUser: 1_000_660_000, runAsGroup: null, fsGroup: 2000 } })
-  await namespace.follow('install', { ...ONE_POD, 'install epaxos': `install ${'x'.repeat(53)}` })
+  await namespace.follow('install', { ...ONE_POD, ...NO_TLS, 'install epaxos': `install ${'x'.repeat(53)}` })
   const pod = '$(kubectl get statefulset --output name)'
   assert.is(await namespace.run(`kubectl exec ${pod} -- sh -c 'epaxos put a 1 && id -u'`), '1000660000')
 })
 
 test('a cluster serves over IPv6, and its certificate has every name of the Service', async (namespace) => {
-  namespace.setValues({ ipFamily: 'IPv6', tlsSecretName: 'epaxos-tls' })
-  await namespace.follow('certificate')
+  namespace.setValues({ ipFamily: 'IPv6' })
   await namespace.follow('install')
   await namespace.until('kubectl exec epaxos-0 -- epaxos status --check', /ready/)
   const hosts = ['', '.default', '.default.svc', '.default.svc.cluster.local'].map((end) => `epaxos-clients${end}`)

@@ -11,6 +11,9 @@ const SMALL = { resources: { requests: { cpu: '50m', memory: '128Mi' } }, env: {
 /** The change to a recipe with which it installs a cluster of one member. */
 export const ONE_POD = { 'replicas=3': 'replicas=1,initialMembers=1,minReadySeconds=0' }
 
+/** The change to the recipe `install` with which it waives TLS. */
+export const NO_TLS = { 'tlsSecretName=epaxos-tls': 'tls=false' }
+
 /** Only an install gets the values of the test, so an upgrade must keep them by itself. */
 const HELM = 'helm() { [ "$1" != install ] || set -- "$@" --values values.json; command helm "$@"; }'
 
@@ -27,18 +30,44 @@ metadata: {name: tools}
 spec:
   terminationGracePeriodSeconds: 1
   securityContext: {runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000, seccompProfile: {type: RuntimeDefault}}
-  volumes: [{name: backups, persistentVolumeClaim: {claimName: backups}}]
+  volumes: [{name: backups, persistentVolumeClaim: {claimName: backups}}, {name: tls, secret: {secretName: epaxos-tls}}]
   containers:
     - name: tools
       image: registry.example.org/epaxos:0.6.0
       command: [sleep, infinity]
       workingDir: /opt/epaxos
-      env: [{name: EPAXOS_SECRET, valueFrom: {secretKeyRef: {name: epaxos, key: secret}}}]
+      env:
+        - {name: EPAXOS_SECRET, valueFrom: {secretKeyRef: {name: epaxos, key: secret}}}
+        - {name: NODE_EXTRA_CA_CERTS, value: /tls/ca.crt}
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
-      volumeMounts: [{name: backups, mountPath: /backups}]
+      volumeMounts: [{name: backups, mountPath: /backups}, {name: tls, mountPath: /tls}]
 `
 
-/** A Kubernetes namespace with the cluster secret, and the working directory of its operator. */
+/** Increments a counter at `url`, with `options`, until /tmp/stop exists. Each result must be one more than the last. */
+export const COUNTER = `
+import { existsSync } from 'node:fs'
+import { setTimeout as pause } from 'node:timers/promises'
+
+const db = await connect(url, options)
+const failures = []
+let count = 0
+let slowestMs = 0
+while (!existsSync('/tmp/stop')) {
+  const startedMs = Date.now()
+  try {
+    const value = await db.increment('count')
+    if (value !== count + 1) failures.push(value + ' after ' + count)
+    count = value
+  } catch (error) {
+    failures.push(new Date().toISOString() + ' ' + error.message)
+  }
+  slowestMs = Math.max(slowestMs, Date.now() - startedMs)
+  await pause(100)
+}
+await db.close()
+console.log(JSON.stringify({ count, failures, slowestMs }))`
+
+/** A Kubernetes namespace with the cluster secret and the certificates, and the working directory of its operator. */
 export class Namespace {
   readonly name = `test-${randomBytes(3).toString('hex')}`
   readonly #folder: string
@@ -62,6 +91,8 @@ export class Namespace {
       try {
         await namespace.run(`kubectl label namespace ${name} pod-security.kubernetes.io/enforce=restricted`)
         await namespace.follow('secret')
+        await namespace.follow('certificate')
+        await namespace.follow('certificate', { 'release=epaxos': 'release=restored' })
         await namespace.until('kubectl apply --filename tools.yaml', /pod/)
         await namespace.run('kubectl wait pod tools --for condition=Ready --timeout 3m')
         await body(namespace)

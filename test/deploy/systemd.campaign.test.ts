@@ -6,18 +6,21 @@ import { recipe, shell, untilOutput } from './shell.ts'
 const test = suite('the unit, on systemd')
 
 /** The commands run as root, the package is in /opt, and the log is not followed. */
-const PROFILE = 'cd /tmp; PATH=$PATH:/usr/local/bin; sudo() { "$@"; }; npm() { echo /opt; }; journalctl() { :; }'
-const env = { EPAXOS_URL: 'http://10.0.0.1:7000', EPAXOS_SECRET_FILE: '/etc/epaxos/secret' }
+const PROFILE = `cd /tmp; PATH=$PATH:/usr/local/bin; export EPAXOS_TLS_CA=certs/ca.crt
+  sudo() { "$@"; }; npm() { echo /opt; }; journalctl() { :; }`
+const env = { EPAXOS_URL: 'https://10.0.0.1:7000', EPAXOS_SECRET_FILE: '/etc/epaxos/secret' }
+const ENV_FILE = '/etc/epaxos/replica.env'
 
 const run = (script: string) =>
   shell(`${PROFILE}\n${script}`, { env }, ['nsenter', '--all', '--target', `${process.env.TEST_SYSTEMD_PID}`])
-const serves = (flags = '') => untilOutput(() => run(`epaxos get greeting ${flags}`), /^hello$/)
+const WITHOUT_TLS = 'env -u EPAXOS_TLS_CA EPAXOS_URL=http://10.0.0.1:7000'
+const serves = (prefix = '') => untilOutput(() => run(`${prefix} epaxos get greeting`), /^hello$/)
 
 requiring(test, 'TEST_SYSTEMD_PID')(
-  'a replica keeps a write through a kill, a migration and a move to TLS',
+  'a new replica has TLS, keeps a write through a kill and a migration, and the unit also runs without TLS',
   async () => {
-    await run(recipe('deploy', 'unit'))
-    await run("ip address add 10.0.0.1/32 dev lo; sed -i 's/,10.0.0.2.*//' /etc/epaxos/replica.env")
+    await run(`epaxos certs certs 10.0.0.1\n${recipe('deploy', 'unit')}`)
+    await run(`ip address add 10.0.0.1/32 dev lo; sed -i 's/,10.0.0.2.*//' ${ENV_FILE}`)
     await run(recipe('deploy', 'enable'))
     await untilOutput(() => run('epaxos put greeting hello'), /^/)
     await run('systemctl kill --signal KILL --kill-whom main epaxos')
@@ -28,8 +31,12 @@ requiring(test, 'TEST_SYSTEMD_PID')(
     await run(`${recipe('deploy', 'migrate').replace('--replicas 3', '--replicas 1')}systemctl start epaxos`)
     await serves()
 
-    await run(`epaxos certs certs 10.0.0.1\n${recipe('deploy', 'tls')}`)
-    await serves('--url https://10.0.0.1:7000 --tls-ca certs/ca.crt')
+    // A cluster without TLS has no certificate, and its replica.env has no TLS settings.
+    const restart = 'systemctl restart epaxos'
+    await run(`rm /etc/epaxos/{ca.crt,tls.*}; sed -i 's/^EPAXOS_TLS_.*/EPAXOS_TLS=false/' ${ENV_FILE}; ${restart}`)
+    await serves(WITHOUT_TLS)
+    await run(`sed -i /EPAXOS_TLS/d ${ENV_FILE}; ${restart}`)
+    await serves(WITHOUT_TLS)
   },
 )
 

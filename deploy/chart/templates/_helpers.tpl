@@ -88,5 +88,23 @@ EPAXOS_TLS_CA: /tls/ca.crt
 EPAXOS_TLS_CERT: /tls/tls.crt
 EPAXOS_TLS_KEY: /tls/tls.key
 EPAXOS_URL: https://localhost:7000
+{{- else if not .Values.tls }}
+EPAXOS_TLS: "false"
+{{- end }}
+{{- end }}
+
+{{/* An install must choose TLS or waive it. A rollout must keep that choice: pods with and without TLS cannot link. */}}
+{{- define "epaxos.checkTls" -}}
+{{- $hasTls := not (empty .Values.tlsSecretName) }}
+{{- if and $hasTls (not .Values.tls) }}{{ fail "tlsSecretName and tls=false are mutually exclusive" }}{{ end }}
+{{- if and .Release.IsInstall .Values.tls (not $hasTls) }}
+{{- fail "tlsSecretName is missing: see docs/kubernetes.md; for a cluster without TLS, new or existing, set tls=false" }}
+{{- end }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "epaxos.name" .) }}
+{{- if dig "status" "replicas" 0 $running }}
+{{- $hadTls := eq (first $running.spec.template.spec.containers).readinessProbe.httpGet.scheme "HTTPS" }}
+{{- if ne $hasTls $hadTls }}
+{{- fail "a rollout cannot switch TLS: keep the earlier tlsSecretName, or first stop all pods with replicas=0" }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "epaxos.checkTls" . }}
 {{- $name := include "epaxos.name" . }}
 {{- $domain := printf "%s.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain }}
 {{- $scheme := empty .Values.tlsSecretName | ternary "http" "https" }}
