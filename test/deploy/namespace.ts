@@ -30,7 +30,9 @@ metadata: {name: tools}
 spec:
   terminationGracePeriodSeconds: 1
   securityContext: {runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000, seccompProfile: {type: RuntimeDefault}}
-  volumes: [{name: backups, persistentVolumeClaim: {claimName: backups}}, {name: tls, secret: {secretName: epaxos-tls}}]
+  volumes:
+    - {name: backups, persistentVolumeClaim: {claimName: backups}}
+    - {name: tls, secret: {secretName: epaxos-tls}}
   containers:
     - name: tools
       image: registry.example.org/epaxos:0.6.0
