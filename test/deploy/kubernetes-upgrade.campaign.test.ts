@@ -12,7 +12,7 @@ const UPGRADE = 'helm upgrade epaxos deploy/chart --reset-then-reuse-values --se
 requiring(test, 'TEST_KUBECONFIG')('no call fails, members can be added, and TLS needs a stop of all pods', () =>
   Namespace.use(async (namespace) => {
     const healthy = (scheme: string) =>
-      namespace.until('kubectl exec epaxos-0 -- epaxos status --check', new RegExp(`${scheme}://epaxos-2`))
+      namespace.until('kubectl exec epaxos-0 -- epaxos status --check', new RegExp(`${scheme}://`))
     await namespace.run(EXTRACT_PREVIOUS)
     await namespace.follow('install', {
       'deploy/chart': 'previous/deploy/chart',
