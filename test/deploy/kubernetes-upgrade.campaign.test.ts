@@ -24,6 +24,7 @@ requiring(test, 'TEST_KUBECONFIG')('no call fails, members can be added, and TLS
     await Promise.race([counting, namespace.until('kubectl exec epaxos-0 -- epaxos get count', /\d/)])
     await healthy('http')
     await namespace.follow('upgrade')
+    await healthy('http')
     await namespace.follow('finalize')
     const images = await namespace.fields('epaxos', 'spec.containers[0].image')
     assert.equal(images, Array(3).fill('registry.example.org/epaxos:next'))
