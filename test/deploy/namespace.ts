@@ -45,7 +45,7 @@ spec:
       volumeMounts: [{name: backups, mountPath: /backups}, {name: tls, mountPath: /tls}]
 `
 
-/** Increments a counter at `url`, with `options`, until /tmp/stop exists. Each result must be one more than the last. */
+/** Increments a counter at `url`, with `options`, until /tmp/stop exists. Each result must exceed the last by one. */
 export const COUNTER = `
 import { existsSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
