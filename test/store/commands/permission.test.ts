@@ -137,7 +137,8 @@ test('an allowed command accesses only keys that the roles cover', () => {
       ? [randomAction(random, 1000).command, ['', 'a', 'ab', 'b', 'x', 'abcd']]
       : [encodeStep(randomStep(random, 9)), ['', 'key', 'key 1', 'key 2', 'key 3', 'key 4', 'key 5']]
     const grants = Array.from({ length: random.below(6) }, () => {
-      return parseGrant(`${random.pick(['read', 'write', 'admin'])}:${random.pick(prefixes.slice(random.below(2)))}`)
+      const text = `${random.pick(['read', 'write', 'admin'])}:${random.pick(prefixes.slice(random.below(2)))}`
+      return parseGrant(text.replace(/:$/, ''))
     })
     roles = new Roles(grants)
     const isAllowed = may(roles, command)
@@ -164,7 +165,7 @@ test('a script carries roles that its user has', () => {
   const roles = rolesOf('write:w/', 'read:r/')
   assert.ok(may(roles, scriptCommand({ ...script, roles })))
   assert.ok(may(roles, scriptCommand({ ...script, roles: rolesOf('read:w/1') })))
-  for (const more of [null, ALL_ROLES, rolesOf('write:r/'), rolesOf('read:')]) {
+  for (const more of [null, ALL_ROLES, rolesOf('write:r/'), rolesOf('read')]) {
     assert.not.ok(may(roles, scriptCommand({ ...script, roles: more })))
   }
   assert.ok(may(rolesOf('write'), scriptCommand({ ...script, roles: null })))
