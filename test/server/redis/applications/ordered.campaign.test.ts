@@ -15,6 +15,7 @@ import { times } from '../connection/pipelines.ts'
 const test = suite('unmodified Redis applications that order their messages')
 
 const MESSAGES = times(150, (at) => `message ${at}`)
+const PUBLISHERS = 12
 
 /** Starts a web server with Nchan, and resolves with the URL of a channel once that is connected to its store. */
 async function startNchan(folder: string, port: number, redisPort: number): Promise<string> {
@@ -80,10 +81,11 @@ requiring(
     // A subscriber starts with the stored messages.
     assert.ok(await publish(urls[0] as string, MESSAGES[0] as string))
     await until(() => live.every(({ length }) => length > 0), 'the first message')
-    const publishAt = async (url: string, id: number) => {
-      for (const message of MESSAGES.slice(1).filter((_, at) => at % 3 === id)) assert.ok(await publish(url, message))
+    const publishAt = async (id: number) => {
+      for (const message of MESSAGES.slice(1).filter((_, at) => at % PUBLISHERS === id))
+        assert.ok(await publish(urls[id % 3] as string, message))
     }
-    await Promise.all(urls.map(publishAt))
+    await Promise.all(times(PUBLISHERS, publishAt))
     const stored = await subscribe(urls[0] as string)
     await until(() => stored.length === MESSAGES.length, 'the stored messages')
     await until(() => live.every((messages) => messages.includes(stored.at(-1) as string)), 'the last message')
