@@ -97,7 +97,7 @@ test('a write keeps the TTL, and an expired key is absent', () => {
 test('a value that is returned unchanged keeps its bytes, and notifies no watcher', () => {
   const store = new Store()
   const changed: string[] = []
-  for (const text of ['9007199254740993', '{ "b": 1.0,\n"2": "\\u0061" }', '-0', '{"a":1,"a":2}']) {
+  for (const text of ['1e3', '{ "b": 1.0,\n"2": "\\u0061" }', '-0', '{"a":1,"a":2}']) {
     store.run(calls.put('from', text, {}))
     store.call('set', 'to')
     store.store.watches.changed = (bytes, start, end) =>

@@ -153,6 +153,10 @@ export class ReplicaService implements Requests {
     return this.#runner.cluster.forWrites
   }
 
+  get acceptsWrites(): boolean {
+    return this.#runner.cluster.acceptsWrites
+  }
+
   get isWideArea(): boolean {
     return this.#runner.requests.isWideArea
   }

@@ -36,6 +36,7 @@ export function fakeMember(id: number, client = ''): FakeMember {
 
 /** A fake replica for front ends that need no cluster: it reports what a test sets, and executes every command. */
 export class FakeRequests implements Requests {
+  readonly acceptsWrites = true
   readonly executing = null
   readonly lastNotice = null
   readonly hasExecuted = () => true

@@ -378,6 +378,8 @@ export interface Requests {
    * only serves reads, and one that drains wants no clients. If there are none, the ids of all ready members.
    */
   readonly forWrites: readonly number[]
+  /** Whether this replica accepts client writes now. */
+  readonly acceptsWrites: boolean
 
   /**
    * Changes the membership (protocol.md §11). Resolves with the new membership once its epoch is decided and durable on

@@ -41,6 +41,12 @@ export class ClusterView {
     return members.flatMap(({ id, refuses }) => (refuses === minRefuses ? [id] : []))
   }
 
+  /** See `Requests.acceptsWrites`. */
+  get acceptsWrites(): boolean {
+    const { id, members } = this.#node.identity
+    return members?.isReadOnly !== true && this.refusesOf(id) === Refuses.nothing
+  }
+
   /** What a member reports about itself; undefined if this replica has not dialled it. */
   reportOf(id: number): Identity | Claim | undefined {
     return id === this.#node.identity.id ? this.#node.identity : this.claims.get(id)

@@ -138,7 +138,7 @@ function publish(call: RedisCall, kind: ChannelKind): Plan | null {
   const { session, port } = call
   checkMessage(channel, payload, session.principal.roles)
   const { deliversMessages } = port.store.format
-  if (deliversMessages && call.followsWrite) {
+  if (deliversMessages && call.logsMessages) {
     if (call.followsUnsent) return null
     const message = { kind, channel, payload, lane: port.deliveries.laneOf(session), after: session.lastNotice }
     const plan = writing([publishCommand(message)], (out) => out.integer(port.counts.receivers(kind, channel)))
@@ -149,7 +149,7 @@ function publish(call: RedisCall, kind: ChannelKind): Plan | null {
   const send = (): number | string => {
     if (session.unsent === call) session.unsent = null
     // The message of a transaction that was applied must not be refused.
-    const notReady = (call.isQueued && call.followsWrite) || port.replica.isChanging ? null : port.replica.notReady
+    const notReady = (call.isQueued && call.logsMessages) || port.replica.isChanging ? null : port.replica.notReady
     if (notReady !== null) session.wire.disconnectIfRefusing()
     reply ??= notReady?.text ?? port.publish(session, kind, channel, payload) ?? 'shutting down'
     return reply

@@ -114,7 +114,7 @@ export class RedisConnection implements Wire {
   readonly #recorder: CallRecorder
   /** The contexts for the first command of a group, for those behind a write, and for the others. */
   readonly #first: CallContext
-  readonly #behindWrite: CallContext
+  readonly #logging: CallContext
   readonly #other: CallContext
   readonly #pipeline: Pipeline
   /** The next command, if it cannot be planned until the earlier ones have their replies. */
@@ -163,9 +163,9 @@ export class RedisConnection implements Wire {
     this.#parser = new Parser(this.#budget.smallBytes)
     this.#output = new Output(socket, () => this.#count())
     this.#recorder = new CallRecorder(port, this.session, options.out)
-    this.#first = { session: this.session, port, isFirst: true, isQueued: false, followsWrite: false }
+    this.#first = { session: this.session, port, isFirst: true, isQueued: false, logsMessages: false }
     this.#other = { ...this.#first, isFirst: false }
-    this.#behindWrite = { ...this.#other, followsWrite: true }
+    this.#logging = { ...this.#other, logsMessages: true }
     this.#pipeline = new Pipeline(port, this.#account, {
       repliesAtOnce: ({ isLong }) => this.#mayReply && !isLong,
       responded: (flight) => this.#onResponse(flight),
@@ -639,6 +639,17 @@ export class RedisConnection implements Wire {
     pending.credit.arrived(group.bytes - oldBytes)
   }
 
+  /**
+   * Whether a message now goes through the log. Across regions it does so behind a read too: a plain one would wait for
+   * that, and the next script or transaction for its notice, which is a second round trip.
+   */
+  #logsMessages(group: PlanGroup): boolean {
+    if (group.writes || this.#pipeline.hasWrites) return true
+    const { replica } = this.#options.port
+    const hasReads = (group.commands.length > 0 && !group.isLocal) || this.#pipeline.first?.group.isLocal === false
+    return hasReads && replica.isWideArea && replica.acceptsWrites
+  }
+
   #nextPlan(group: PlanGroup, isFirst: boolean): Plan | null {
     const { session } = this
     this.#parser.isUnauthenticated = !session.isAdmitted
@@ -646,7 +657,7 @@ export class RedisConnection implements Wire {
     if (args === null) return null
     if (this.#parser.size > this.#budget.smallBytes) this.#account.uploaded()
     const call = new PendingCall()
-    const context = isFirst ? this.#first : group.writes || this.#pipeline.hasWrites ? this.#behindWrite : this.#other
+    const context = isFirst ? this.#first : this.#logsMessages(group) ? this.#logging : this.#other
     const plan = args === SKIPPED ? NO_REPLY : planOf(args, this.#parser.isTooLong, context, call)
     if (plan !== null) this.#recorder.enqueue(call)
     if (plan?.operations.length === 0) for (const { length } of args) group.argumentBytes += length

@@ -179,6 +179,8 @@ export class PlanGroup {
     // The follow-up plan will need a principal.
     if (plan.next !== undefined) this.principal = principal
     if (command !== undefined) {
+      // Messages that wait for nothing are sent first.
+      if (this.#leadsWrites && this.commands.length === 0) return false
       if (this.isLocal && this.isFirst && plan.isLocal !== true) return false
       if (this.principal !== null && this.principal !== principal) return false
       const isMixed = this.commands.length > 0 && plan.reads !== this.#reads

@@ -153,6 +153,32 @@ for (const [where, commands] of Object.entries({
     }, NEAR))
 }
 
+test('commands that may publish take one round trip behind a read and a plain message', () =>
+  withSites(async ({ sites, sleep }) => {
+    const subscriber = await subscribe(sites[1])
+    for (const way of WAYS) {
+      const redis = sites[0].redis()
+      await redis.pipeline(way('warm'))
+      await sleep(6000)
+      subscriber.messages.length = 0
+      const commands = [plain('0'), ['GET', 'other'], plain('1'), ...way('2')]
+      const { roundTrips } = await sites[0].cost(() => redis.pipeline(commands))
+      await sleep(100)
+      assert.equal([Math.round(roundTrips), subscriber.messages], [1, ['0', '1', '2']], `${way('2')}`)
+    }
+  }, NEAR))
+
+test('a message behind a read is sent while the cluster refuses writes', () =>
+  withSites(async ({ sites, sleep }) => {
+    const subscriber = await subscribe(sites[1])
+    await sites[0].runner.change({ kind: 'writes', isReadOnly: true }, false)
+    await sleep(3000)
+    const replies = await sites[0].redis().pipeline([['GET', 'other'], plain('m')])
+    await sleep(100)
+    assert.equal([replies, subscriber.messages], [[null, 1], ['m']])
+    assert.match(((await sites[0].redis().call('INCR', 'k')) as Failure).text, /^READONLY/)
+  }, NEAR))
+
 test('a logged message interferes with the commands of its own connection, and with no key of its name', () => {
   const store = new KeyValueStore()
   const footprintOf = (command: Uint8Array) => {
