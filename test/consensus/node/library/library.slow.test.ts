@@ -209,7 +209,7 @@ test('a non-deterministic `apply` is reported, even without a state hash', async
   const warned = once(process, 'warning')
   await replicas[0]?.propose(Uint8Array.of(7))
   const [{ message }] = (await warned) as [Error]
-  assert.match(message, 'apply() or snapshot() of the state machine is not deterministic')
+  assert.match(message, 'apply() is not deterministic')
   assert.match(message, 'differ after executing the same instances')
   await Promise.all(replicas.map((replica) => replica.close()))
 })
