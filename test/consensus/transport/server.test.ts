@@ -47,7 +47,7 @@ test('node that is asked for does not even load the other', async () => {
 test('where the binary loads, uws is the first choice', async () => {
   const kinds = serversFor('the default server').map(({ kind }) => kind)
   assert.is((await chooseServer(null)).kind, kinds[0])
-  assert.ok(kinds.includes('node'))
+  assert.is((await chooseServer('node')).kind, 'node')
 })
 
 test.run()
