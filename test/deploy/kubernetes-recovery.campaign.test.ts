@@ -152,7 +152,9 @@ test('with a quarter of a core, no pod restarts in a restore of 221 MiB or under
   await namespace.run(`${UPLOAD} < epaxos.backup`)
   namespace.setValues({ resources: { requests: { cpu: '50m' }, limits: { cpu: '250m' } }, env: {} })
   await namespace.follow('restore')
-  const urls = [0, 1, 2].map((i) => `--url https://restored-${i}.restored:7000`).join(' ')
+  const urls = [0, 1, 2]
+    .map((i) => `--url https://restored-${i}.restored.${namespace.name}.svc.cluster.local:7000`)
+    .join(' ')
   const bench = `epaxos bench ${urls} --outstanding 20000 --conflicts 100 --seconds 70`
   // The benchmark exits with 1 if the replicas refuse commands.
   console.log(await namespace.run(`kubectl exec tools -- env EPAXOS_SECRET=$(cat secret) ${bench} || [ $? = 1 ]`))
