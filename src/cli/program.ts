@@ -113,7 +113,7 @@ async function run(args: readonly string[]): Promise<number> {
   })
   try {
     if (args.length === 0) throw new UsageError(`no command\n\n${program.helpInformation().trimEnd()}`, HELP)
-    if (args[0] === '--version' && args.length > 1) throw new UsageError(`unexpected argument ${args[1]}`, HELP)
+    if (args[0] === '--version' && args.length > 1) throw new UsageError('too many arguments', HELP)
     await program.parseAsync(shielded(args), { from: 'user' })
     return code
   } catch (error) {

@@ -26,7 +26,7 @@ export interface Target {
   /** `http://HOST:PORT`. After a failover, it is the replica that was used last. */
   url: string
   /** All replicas that may serve a request, in order of preference. Default: only `url`. */
-  readonly urls?: readonly string[]
+  urls?: readonly string[]
   /** The shared secret, or `USER:PASSWORD`. */
   readonly secret?: string
   /** CA certificate for https, in PEM. Defaults to the system's CAs. */
@@ -317,6 +317,8 @@ export function targetOf(
   given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>,
 ): Target & { urls: string[] } {
   const { tlsCa, user, timeoutMs } = given.settings
+  // The list may have been split within a password, so a login is refused before any other part is shown.
+  for (const text of given.settings.url) if (text.includes('@')) httpUrl(text)
   const [url = `${tlsCa === undefined ? 'http' : 'https'}://${DEFAULT_HOST}`, ...others] =
     given.settings.url.map(httpUrl)
   const urls = [url, ...others]
@@ -329,7 +331,8 @@ export function targetOf(
 
 function httpUrl(text: string): string {
   if (/^https?:\/\/[^/?#@,\\\s]+\/?$/i.test(text) && URL.canParse(text)) return new URL(text).origin
-  const remedy = text.includes('@') ? '; pass a login with --user, and --secret-file or EPAXOS_SECRET' : ''
+  const ofList = text.includes(',') ? '; each URL of a list needs its scheme' : ''
+  const remedy = text.includes('@') ? '; pass a login with --user, and --secret-file or EPAXOS_SECRET' : ofList
   throw configurationError(`invalid URL: must be http://HOST:PORT, got ${shownAddress(text)}${remedy}`)
 }
 

@@ -40,6 +40,8 @@ export async function runBackup(given: ParsedInput<typeof backup.flags>): Promis
         mayBeReadOnly = (error as CommandError).outcome !== 'refused'
         throw error
       })
+      // Another replica may still be in the epoch before.
+      target.urls = [target.url]
     }
     signal.throwIfAborted()
     const noticeTimer = setTimeout(() => printError(PREPARING), PREPARING_MS)

@@ -80,7 +80,7 @@ async function changeOf([kind, which, by]: readonly string[]) {
   if (kind === undefined) return null
   if (kind !== 'add' && kind !== 'remove' && kind !== 'replace')
     throw configurationError(`invalid subcommand: must be add, remove or replace, got ${kind}`)
-  if (kind !== 'replace' && by !== undefined) throw configurationError(`unexpected argument ${by}`)
+  if (kind !== 'replace' && by !== undefined) throw configurationError('too many arguments')
   return {
     kind,
     which: kind === 'add' || which?.includes(':') ? await addressOf(which) : idOf(which),

@@ -40,7 +40,7 @@ export async function runUsers(given: ParsedInput<typeof users.flags>): Promise<
   if (!['list', 'add', 'remove'].includes(change))
     throw configurationError(`invalid subcommand: must be list, add or remove, got ${change}`)
   if ((change === 'list') !== (name === undefined)) {
-    throw configurationError(name === undefined ? 'the NAME of the user is missing' : `unexpected argument ${name}`)
+    throw configurationError(name === undefined ? 'the NAME of the user is missing' : 'too many arguments')
   }
   if (change === 'list') return requestAndPrint('users', given, ['GET', '/users'], usersTable)
   const target = targetOf(given)

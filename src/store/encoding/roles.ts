@@ -107,7 +107,7 @@ export function parseGrant(text: string): Grant {
   try {
     if (given.startsWith('"')) prefix = JSON.parse(given)
   } catch {
-    throw invalid('a quoted prefix must be a JSON string')
+    throw invalid('a quoted prefix must be a JSON string; in --roles, write a comma as \\u002c')
   }
   if (prefix === '') throw invalid(`the prefix is empty; for all keys, write ${name} without a colon`)
   if (!prefix.isWellFormed()) throw invalid('the prefix contains an unpaired surrogate')

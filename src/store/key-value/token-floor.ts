@@ -35,6 +35,10 @@ export function raiseTokenFloor(keyspace: Keyspace, given: number | undefined, t
   }
   const isTimed = keyspace.format.timesTokens && highest >= TOKEN_GAP && highest <= TOKENS_PER_MS * takenMs + TIMED_GAP
   const floor = given === undefined ? highest + (isTimed ? TIMED_GAP : TOKEN_GAP) : given
+  if (given === undefined && floor > MAX_TOKEN_FLOOR) {
+    const why = `the tokens of the backup are too high to raise by default (${highest}): choose a --token-floor`
+    throw new EpaxosError(ErrorCode.configuration, why)
+  }
   if (!Number.isInteger(floor) || floor < highest || floor > MAX_TOKEN_FLOOR) {
     const rule = `0, or an integer of at most 15 digits from ${highest}, the highest token of the backup`
     throw new EpaxosError(ErrorCode.configuration, `invalid token floor: must be ${rule}, got ${floor}`)

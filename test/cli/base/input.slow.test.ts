@@ -71,6 +71,9 @@ test('no error prints a password', async () => {
     }
     const lines = {
       [`status --url http://ann:sesame7@${nowhere}`]: /--user.*EPAXOS_SECRET/,
+      [`status --url http://ann:sesame7,http://x@${nowhere}`]: /--user.*EPAXOS_SECRET/,
+      [`status --url http://${nowhere},${nowhere}`]: /each URL of a list needs its scheme/,
+      '--version sesame7': /too many arguments/,
       [`lock l --url http://ann:sesame7,x@${nowhere} -- true`]: /--user/,
       [`status --url ${nowhere}/?password=sesame7`]: /invalid URL/,
       [`bench --tls-ca ca --url http://ann:sesame7@${nowhere}`]: /https/,

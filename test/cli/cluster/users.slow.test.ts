@@ -58,7 +58,7 @@ test('reports an invalid command line', async () => {
   const lines: readonly (readonly [args: readonly string[], why: RegExp])[] = [
     [['add'], /NAME/],
     [['add', 'ann'], /--roles/],
-    [['list', 'ann'], /unexpected argument ann/],
+    [['list', 'ann'], /too many arguments$/m],
     [['rename', 'ann'], /list, add or remove/],
     [['add', 'ann', '--roles', 'read', '--password-file', join(folder, 'none')], /--password-file/],
     [['list', '--user', 'ann'], /--user needs a password/],

@@ -181,7 +181,7 @@ test(
     await rejects(custom, ['configuration', /only the key-value store/])
     await clusters.run('old', (replica) => replica.put(JOB, `${2 ** 53 - 10}`))
     await clusters.draw('old', [])
-    await rejects(clusters.restore('old', 'new'), ['configuration', /invalid token floor: must be 0/])
+    await rejects(clusters.restore('old', 'new'), ['configuration', /too high to raise.*--token-floor/])
     assert.is((await clusters.restore('old', 'new', { tokenFloor: 0 })).tokenFloor, 0)
   }),
 )
