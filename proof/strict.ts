@@ -1,6 +1,6 @@
 /**
  * Refuses the texts that have no meaning, or that the translation into SMT-LIB would get wrong. Solvers are no help
- * here: Z3 silently converts a formula to a number. test/proof/false-models.ts has an example for each rule.
+ * here: Z3 silently converts a formula to a number. test/verify/proof/false-models.ts has an example for each rule.
  */
 import {
   type Action,

@@ -1,6 +1,6 @@
 /**
  * Fails if a file cites a section of docs/protocol.md, or in parentheses a page, that does not exist, or if
- * test/mutants/rules.md names a mutant that does not exist: lists each, and exits with 1.
+ * test/verify/mutants/rules.md names a mutant that does not exist: lists each, and exits with 1.
  * `node scripts/citations.mjs [FILE…]`; without files, it checks those that git tracks.
  */
 import { execFileSync } from 'node:child_process'
@@ -35,9 +35,9 @@ if (cited === 0) problems.push('nothing cites protocol.md')
 /** The name of a mutant is a `name` property, or the first argument of a function that builds the mutant. */
 const NAME = /(?:name: |\(\s*)'([^'\n]+)'/g
 const mutants = tracked
-  .filter((path) => path.startsWith('test/mutants/'))
+  .filter((path) => path.startsWith('test/verify/mutants/'))
   .flatMap((path) => [...readFileSync(join(root, path), 'utf8').matchAll(NAME)].map(([, name]) => name))
-const rules = readFileSync(join(root, 'test/mutants/rules.md'), 'utf8')
+const rules = readFileSync(join(root, 'test/verify/mutants/rules.md'), 'utf8')
 for (const [, name] of rules.matchAll(/(?<!\w)_([^_]+)_(?!\w)/g)) {
   if (!mutants.some((mutant) => mutant.startsWith(name))) problems.push(`mutant not found: ${name}`)
 }

@@ -29,16 +29,20 @@ const CODECS = ['core/codec', 'consensus/codec']
 /** The parts of `src/store` that need Node. A layer that may import the store must name these to import them. */
 const STORE_ON_NODE = within('store', 'scripting/lua', 'requests.ts')
 
-const BELOW_NODE = [...CORE, ...CODECS, ...consensus('system', 'tls', 'transport', 'storage', 'metrics', 'trace')]
+const BELOW_NODE = [
+  ...CORE,
+  ...CODECS,
+  ...consensus('system', 'tls', 'transport', 'storage', 'metrics', 'trace', 'flow'),
+]
 
-const nodePart = (...others) => [[...BELOW_NODE, ...within('consensus/node', 'flow', 'base', ...others)], NODE]
+const nodePart = (...others) => [[...BELOW_NODE, ...within('consensus/node', 'base', ...others)], NODE]
 
 const storePart = (...below) => [[...CORE, ...within('store', ...below)]]
 
 const STORE = [...CORE, 'store']
 const DASHBOARD = [...STORE, 'consensus/trace', 'tools/planner', 'tools/dashboard']
 const PLAYGROUND = [...DASHBOARD, 'tools/playground']
-const SERVED = [...consensus('execution', 'tls', 'transport', 'node'), 'store', 'store/requests.ts']
+const SERVED = [...consensus('execution', 'tls', 'transport', 'flow', 'node'), 'store', 'store/requests.ts']
 const SERVER = [...SERVED, 'server/shards.ts', 'server/auth']
 const HTTP = [...SERVER, ...CODECS, ...consensus('metrics', 'trace'), 'server/websocket', 'client', 'tools/dashboard']
 
@@ -70,8 +74,8 @@ const LAYERS = {
     [...NODE, 'lmdb'],
   ],
   'consensus/metrics': [[], ['prom-client']],
+  'consensus/flow': [[...CORE, 'consensus/metrics']],
   'consensus/node': [BELOW_NODE, NODE],
-  'consensus/node/flow': [BELOW_NODE],
   'consensus/node/base': nodePart(),
   'consensus/node/identity': nodePart(),
   'consensus/node/checkpoints': nodePart('identity'),

@@ -32,7 +32,7 @@ if (RELEASES[FORMAT_VERSION] === undefined) {
   fail(`format ${FORMAT_VERSION} is not frozen: add it to RELEASES (docs/internals/formats.md)`)
 }
 for (const stored of ['backup', 'directories.tar.br']) {
-  const file = `test/upgrade/format-${FORMAT_VERSION}.${stored}`
+  const file = `test/system/upgrade/format-${FORMAT_VERSION}.${stored}`
   if (!existsSync(join(root, file))) fail(`${file} is missing: write it (docs/internals/formats.md)`)
 }
 const notes = notesOf(version)
@@ -49,7 +49,7 @@ writeFileSync(join(folder, 'SHA256SUMS'), tarballs.map(checksumLine).join(''))
 writeFileSync(join(folder, 'sbom.json'), sbom())
 writeFileSync(join(folder, 'notes.md'), notes)
 process.env.EPAXOS_TARBALLS = folder
-run('npm', 'test', '--', 'cli/pack')
+run('npm', 'test', '--', 'packaging/pack')
 const isAudited = spawnSync('npm', ['audit', '--omit', 'dev'], { cwd: root, stdio: 'inherit' }).status === 0
 
 console.log(`
@@ -58,7 +58,7 @@ ${isAudited ? '' : '\n  npm audit --omit dev      # it found something, or did n
   git tag v${version} && git push origin v${version}
 ${tarballs.map((tarball) => `  npm publish ./build/release/${tarball}`).join('\n')}
 
-Put all these files beside the tag, with notes.md as its text. Record the commit in test/upgrade/commits.ts.`)
+Put all these files beside the tag, with notes.md as its text. Record the commit in test/system/upgrade/commits.ts.`)
 
 function checksumLine(tarball) {
   const hash = createHash('sha256').update(readFileSync(join(folder, tarball)))

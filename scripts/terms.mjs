@@ -51,7 +51,7 @@ const REPLACEMENTS = [
 
 const EXEMPT = [
   // These two must spell the rejected words.
-  /^(scripts\/terms\.mjs|test\/scripts\/terms\.test\.ts)$/,
+  /^(scripts\/terms\.mjs|test\/project\/scripts\/terms\.test\.ts)$/,
   // These are not written by hand, or pin the output of other programs.
   /^(LICENSE$|bench\/results\/)|\/generated\/|package-lock\.json$|\.(png|backup|br)$/,
 ]

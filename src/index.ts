@@ -1,6 +1,6 @@
 /**
  * `epaxos`: everything in `epaxos/consensus`, plus the key-value store, `jsonMachine` and the servers. Its
- * {@link Replica} extends the library's, and replaces it here. test/exports.test.ts lists the exports.
+ * {@link Replica} extends the library's, and replaces it here. A test lists the exports.
  */
 export {
   type Abortable,

@@ -9,8 +9,8 @@
 
 import { pathToFileURL } from 'node:url'
 import { installPackages } from '../../test/support/npm.ts'
-import { buildOf } from '../../test/upgrade/builds.ts'
-import { RELEASE_COMMITS } from '../../test/upgrade/commits.ts'
+import { buildOf } from '../../test/system/upgrade/builds.ts'
+import { RELEASE_COMMITS } from '../../test/system/upgrade/commits.ts'
 import { APPLICATIONS, RedisClient } from '../comparisons/drivers/redis.ts'
 import { measureClients } from '../comparisons/drivers/server.ts'
 import { sized } from '../harness/part.ts'

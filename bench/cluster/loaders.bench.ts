@@ -7,10 +7,10 @@
  */
 
 import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
-import { Cgroup } from '../../test/flood/cgroups.ts'
-import { RedisClient } from '../../test/flood/small-clients.ts'
-import { LiveCluster } from '../../test/live/cluster.ts'
 import { TcpProxy } from '../../test/support/tcp-proxy.ts'
+import { Cgroup } from '../../test/system/flood/cgroups.ts'
+import { RedisClient } from '../../test/system/flood/small-clients.ts'
+import { LiveCluster } from '../../test/system/live/cluster.ts'
 import { Loader, pipelineOf } from '../harness/loader.ts'
 import { sized } from '../harness/part.ts'
 import { PROGRAM, THIS_BUILD } from '../harness/replicas.ts'

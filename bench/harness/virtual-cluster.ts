@@ -6,10 +6,10 @@ import { MemoryCheckpoints } from '../../src/testing/memory/memory-checkpoints.t
 import { MemoryDisk } from '../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../src/testing/memory/memory-links.ts'
 import { VirtualTime } from '../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../test/simulator/cluster/process.ts'
 import { wasmEngine } from '../../test/support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../test/support/clusters/members.ts'
 import { freshSeed, Random } from '../../test/support/random.ts'
+import { SimulatedProcess } from '../../test/verify/simulator/cluster/process.ts'
 
 const REPLICAS = 3
 const WRITE_MS = 1

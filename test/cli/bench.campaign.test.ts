@@ -8,10 +8,10 @@ import type { Connection } from '../../src/client/connection.ts'
 import { GroupReader } from '../../src/consensus/execution/group-reader.ts'
 import { LATEST_FORMAT } from '../../src/store/base/format.ts'
 import { checkCommand } from '../../src/store/commands/operations.ts'
-import { LiveCluster } from '../live/cluster.ts'
 import { killAllCli, runCli, withFolder } from '../support/cli.ts'
 import { freshSeed, Random } from '../support/random.ts'
 import { until } from '../support/until.ts'
+import { LiveCluster } from '../system/live/cluster.ts'
 
 const test = suite('epaxos bench')
 

@@ -1,6 +1,7 @@
 /** Checks the accounts of flow control. Importing this module makes a miscount end the process. */
+
+import { MISCOUNT } from '../../src/consensus/flow/miscounts.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
-import { MISCOUNT } from '../../src/consensus/node/flow/miscounts.ts'
 
 process.on('warning', (warning: Error & { code?: string }) => {
   if (warning.code === MISCOUNT) throw warning

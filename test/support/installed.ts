@@ -9,7 +9,7 @@ const ROOT = join(import.meta.dirname, '../..')
 
 /**
  * Runs `use` in a project that has `files` and the built package, with its dependencies but without the optional
- * uWebSockets.js. This needs no registry; `cli/pack` tests a real installation.
+ * uWebSockets.js. This needs no registry; `packaging/pack` tests a real installation.
  */
 export function withInstalled(files: Record<string, string>, use: (project: string) => Promise<void>): Promise<void> {
   return withFolder(async (project) => {

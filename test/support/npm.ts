@@ -9,7 +9,7 @@ export const PACKAGE_DIRECTORIES = [
   'examples/bullmq',
   'examples/fastify',
   'scripts/reference',
-  'test/runtimes',
+  'test/system/runtimes',
   'test/server/redis/applications',
 ] as const
 

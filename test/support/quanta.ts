@@ -1,5 +1,5 @@
-import { Contender } from '../../src/consensus/node/flow/fair-queue.ts'
-import type { MemoryBudget } from '../../src/consensus/node/flow/memory-budget.ts'
+import { Contender } from '../../src/consensus/flow/fair-queue.ts'
+import type { MemoryBudget } from '../../src/consensus/flow/memory-budget.ts'
 
 const BUSY_WORK = 1 << 30
 

@@ -45,7 +45,7 @@ const PROBES: Readonly<Record<string, () => boolean>> = {
   Nchan: () => existsSync(NCHAN_MODULE),
   wazero: () => existsSync(join(import.meta.dirname, '../../.ci/go/usr/share/gocode')),
   Wine: () => existsSync(join(import.meta.dirname, '../../.ci/wine/installed')),
-  // The tests of test/deploy change an engine, so they never use the one that the environment happens to select.
+  // The tests of test/system/deploy change an engine, so they never use the one that the environment happens to select.
   TEST_DOCKER_HOST: () => Boolean(process.env.TEST_DOCKER_HOST),
   TEST_KUBECONFIG: () => Boolean(process.env.TEST_KUBECONFIG),
   TEST_SYSTEMD_PID: () => Boolean(process.env.TEST_SYSTEMD_PID),

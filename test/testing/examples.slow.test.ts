@@ -5,7 +5,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import * as epaxos from '../../src/index.ts'
 import { checkMachine, type TestCommand } from '../../src/testing/index.ts'
-import { blocksOf } from '../docs/page.ts'
+import { blocksOf } from '../project/docs/page.ts'
 
 const test = suite('checkMachine on the examples')
 

@@ -4,6 +4,7 @@ import type { Clock } from '../base/clock.ts'
 import { onlyResult, onlyStatus, Status } from '../execution/results.ts'
 import { isInUserCode } from '../execution/user-code.ts'
 import { WriteHolds } from '../execution/write-holds.ts'
+import { type Account, SMALL_ACCOUNT_BYTES } from '../flow/memory-budget.ts'
 import {
   type Consistency,
   type GroupResponse,
@@ -13,7 +14,6 @@ import {
   type Stream,
   whenSettled,
 } from './base/requests.ts'
-import { type Account, SMALL_ACCOUNT_BYTES } from './flow/memory-budget.ts'
 
 /** The interval at which waiting calls are retried. */
 const RETRY_MS = 10

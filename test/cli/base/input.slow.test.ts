@@ -242,7 +242,7 @@ test('a key that import reports has no control characters', () => {
 
 test('a history without operations is not called linearizable', async () => {
   await withFolder(async (folder) => {
-    const program = [process.execPath, '--import', './scripts/typescript.mjs', 'test/chaos/check-history.ts']
+    const program = [process.execPath, '--import', './scripts/typescript.mjs', 'test/system/chaos/check-history.ts']
     const path = join(folder, 'history')
     for (const text of ['', '\n', `${BOM}\r\n`]) {
       writeFileSync(path, text)

@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { allReadyAt } from '../../live/cluster.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { isFree, reservePortRange } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { isRunning } from '../../support/running.ts'
 import { until } from '../../support/until.ts'
 import { some } from '../../support/volumes.ts'
+import { allReadyAt } from '../../system/live/cluster.ts'
 
 const test = suite('signals and closed pipes')
 const withProc = requiring(test, '/proc', 'bash')

@@ -8,7 +8,6 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { clientConnections } from '../../../src/cli/replica/run.ts'
 import { descriptorLimit, freeAddressSpace } from '../../../src/consensus/system/limits.ts'
-import { allReadyAt } from '../../live/cluster.ts'
 import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
@@ -18,6 +17,7 @@ import { throws } from '../../support/throws.ts'
 import { assertWithin } from '../../support/time-limits.ts'
 import { HANG_MS, until } from '../../support/until.ts'
 import { some } from '../../support/volumes.ts'
+import { allReadyAt } from '../../system/live/cluster.ts'
 
 const test = suite('limits of the system')
 const withPrlimit = requiring(test, 'prlimit', '/proc')

@@ -1,11 +1,11 @@
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { allReadyAt } from '../../live/cluster.ts'
 import { Cli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { suite } from '../../support/suite.ts'
 import { until } from '../../support/until.ts'
+import { allReadyAt } from '../../system/live/cluster.ts'
 
 const test = suite('epaxos replica --restore')
 

@@ -5,9 +5,9 @@ import { text } from 'node:stream/consumers'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
-import { LiveCluster, until } from '../../live/cluster.ts'
 import { runCli, withFolder } from '../../support/cli.ts'
 import { sideBySide } from '../../support/side-by-side.ts'
+import { LiveCluster, until } from '../../system/live/cluster.ts'
 
 const test = sideBySide('the rotation of the cluster secret')
 

@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { JOURNAL_KINDS } from '../../../src/consensus/storage/journal.ts'
-import { allReadyAt, statusAt } from '../../live/cluster.ts'
 import { Cli, runCli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { serversFor } from '../../support/servers.ts'
 import { until } from '../../support/until.ts'
+import { allReadyAt, statusAt } from '../../system/live/cluster.ts'
 
 const test = suite('epaxos replica --server and --journal')
 

@@ -8,11 +8,11 @@ import { ExecutedSet } from '../../../src/core/protocol/executed.ts'
 import { incrementCommand, putCommand } from '../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { PrintingMachine } from '../../../src/store/printing.ts'
-import { ListMachine } from '../../simulator/workloads/list-machine.ts'
 import { wholeStateHash } from '../../support/machines/whole-state-hash.ts'
 import { freshSeed, Random } from '../../support/random.ts'
 import { throws } from '../../support/throws.ts'
 import { reduced } from '../../support/volumes.ts'
+import { ListMachine } from '../../verify/simulator/workloads/list-machine.ts'
 import { batchOf, type Group, orderOfCommits, Replica } from './support.ts'
 
 const test = suite('snapshot of an execution')

@@ -3,11 +3,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { prometheusText } from '../../../src/consensus/metrics/prometheus.ts'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
-import { queries } from '../../deploy/files.ts'
 import { ask, codeOf, raw } from '../../server/http/ask.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { throws } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
+import { queries } from '../../system/deploy/files.ts'
 import { type Family, parse, type Sample } from './families.ts'
 
 const test = suite('GET /metrics')

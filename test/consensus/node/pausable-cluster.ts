@@ -11,8 +11,8 @@ import { MemoryCheckpoints } from '../../../src/testing/memory/memory-checkpoint
 import { MemoryDisk } from '../../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, type MemoryNetworkOptions, MemoryTransport } from '../../../src/testing/memory/memory-links.ts'
 import { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../simulator/cluster/process.ts'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
+import { SimulatedProcess } from '../../verify/simulator/cluster/process.ts'
 import { identityOf } from '../transport/observer.ts'
 
 const HOP_MS = 5

@@ -1,4 +1,4 @@
-/** What differs between operating systems and file systems. test/platforms runs real ones. */
+/** What differs between operating systems and file systems. test/system/platforms runs real ones. */
 import fs from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'

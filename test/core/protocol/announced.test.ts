@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
-import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type Sent } from '../../support/clusters/cluster.ts'
 import { engineMakers } from '../../support/clusters/engine-makers.ts'
 import { batch } from '../../support/formats/batches.ts'
+import { conformingSuite } from '../../verify/proof/conformance/consensus/conforming.ts'
 
 const test = conformingSuite('instances that a replica announces as executed (protocol.md §10)')
 

@@ -1,10 +1,10 @@
 import * as assert from 'uvu/assert'
 import { LARGE_BATCH_BYTES, MessageType } from '../../../src/core/protocol/messages.ts'
-import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type Sent } from '../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers, wasmEngine } from '../../support/clusters/engine-makers.ts'
 import type { TestReplica } from '../../support/clusters/test-replica.ts'
 import { batch } from '../../support/formats/batches.ts'
+import { conformingSuite } from '../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from './story.ts'
 
 const test = conformingSuite('large batches in the core')

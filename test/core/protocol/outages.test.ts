@@ -1,11 +1,11 @@
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
-import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
 import { batch } from '../../support/formats/batches.ts'
 import { Random } from '../../support/random.ts'
 import { reduced } from '../../support/volumes.ts'
+import { conformingSuite } from '../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 

@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
-import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { engineMakers } from '../../support/clusters/engine-makers.ts'
+import { conformingSuite } from '../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from './story.ts'
 
 /** The progress events that the core reports to observers (`CoreOptions.progress`). */

@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
 import { MAX_REPLICAS, quorums } from '../../../src/core/protocol/quorums.ts'
-import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { throws } from '../../support/throws.ts'
+import { conformingSuite } from '../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 

@@ -4,9 +4,9 @@ import { tryDecodeMembership } from '../../../src/core/protocol/membership-bytes
 import { CommandKind, MessageType } from '../../../src/core/protocol/messages.ts'
 import { QUOTA } from '../../../src/core/protocol/peers.ts'
 import { MAX_BALLOT, MAX_BALLOT_JUMP } from '../../../src/core/protocol/quorums.ts'
-import { conformingSuite, exemptFromModel } from '../../proof/conformance/consensus/conforming.ts'
 import { wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { throws } from '../../support/throws.ts'
+import { conformingSuite, exemptFromModel } from '../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from './story.ts'
 
 /** `npm run coverage` shows that the random runs of the gate reach none of these. */

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
 import { CommandKind, MessageType, Phase } from '../../../src/core/protocol/messages.ts'
-import { conformingSuite, exemptFromModel } from '../../proof/conformance/consensus/conforming.ts'
 import { type EngineMaker, engineMakers } from '../../support/clusters/engine-makers.ts'
+import { conformingSuite, exemptFromModel } from '../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from './story.ts'
 import { scenariosOf } from './transcripts/scenario.ts'
 

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
-import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { engineMakers } from '../../support/clusters/engine-makers.ts'
+import { conformingSuite } from '../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from './story.ts'
 
 /**

@@ -2,9 +2,9 @@ import * as assert from 'uvu/assert'
 import { OPEN_PER_ROW } from '../../../src/core/protocol/liveness.ts'
 import { MessageType } from '../../../src/core/protocol/messages.ts'
 import { RecordType } from '../../../src/core/protocol/records.ts'
-import { conformingSuite } from '../../proof/conformance/consensus/conforming.ts'
 import { engineMakers, wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { throws } from '../../support/throws.ts'
+import { conformingSuite } from '../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from './story.ts'
 
 /** Runs in which recoveries could wait for each other forever, although a majority is up (protocol.md §4 and §12). */

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { conformRawNode } from '../../proof/conformance/order/runs.ts'
-import { Counters } from '../../simulator/counters.ts'
 import { freshSeed } from '../../support/random.ts'
 import { reduced, volume } from '../../support/volumes.ts'
+import { conformRawNode } from '../../verify/proof/conformance/order/runs.ts'
+import { Counters } from '../../verify/simulator/counters.ts'
 import { simulate } from './simulation.ts'
 
 const test = suite('RawNode under faults')

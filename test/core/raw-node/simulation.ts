@@ -1,8 +1,8 @@
 import * as assert from 'uvu/assert'
 import { loadEngine, type Outcome, ReferenceEngine } from '../../../src/core/index.ts'
-import { check } from '../../linearizability/checker.ts'
-import type { Model, Operation } from '../../linearizability/history.ts'
 import { Random } from '../../support/random.ts'
+import { check } from '../../verify/linearizability/checker.ts'
+import type { Model, Operation } from '../../verify/linearizability/history.ts'
 import { Cluster, type Host, type State } from './hosts.ts'
 
 /** A read, or a write that returns the previous value. */

@@ -6,9 +6,9 @@ import { systemRuntime } from '../../../src/consensus/base/runtime.ts'
 import { ClientMessageType, decodeFromServer, encodeHello, encodeRequest } from '../../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import { Scheduler } from '../../../src/consensus/flow/scheduler.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { type Requests, type Respond, requestsOf } from '../../../src/consensus/node/base/requests.ts'
-import { Scheduler } from '../../../src/consensus/node/flow/scheduler.ts'
 import { frame } from '../../../src/core/codec/frame.ts'
 import {
   type Authenticator,

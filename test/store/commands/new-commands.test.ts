@@ -18,7 +18,7 @@ const FILES = {
   'docs/changes.md': inPage,
   'docs/redis.md': inPage,
   'test/server/redis/compatibility/random-commands.ts': inTest,
-  'test/upgrade/features.ts': inTest,
+  'test/system/upgrade/features.ts': inTest,
 }
 
 for (const [file, patternOf] of Object.entries(FILES)) {

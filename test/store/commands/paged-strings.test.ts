@@ -17,7 +17,7 @@ import { pageCommand, readPage } from '../../../src/store/encoding/queries.ts'
 import { jsonCall } from '../../../src/store/json/call.ts'
 import { LocalClient } from '../../server/redis/local-client.ts'
 import { throws } from '../../support/throws.ts'
-import { script } from '../../upgrade/limit-cases.ts'
+import { script } from '../../system/upgrade/limit-cases.ts'
 
 const test = suite('paged strings')
 

@@ -20,9 +20,9 @@ import { MAX_NAMESPACES, missingScope, withScope } from '../../../src/store/enco
 import { deleteExpiredCommand } from '../../../src/store/encoding/string-commands.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { interferes } from '../../../src/testing/check/commands.ts'
-import { script } from '../../simulator/workloads/scripts.ts'
 import { apply, footprint } from '../../support/machines/apply.ts'
 import { checkedKeyValueStore } from '../../support/machines/checked-machine.ts'
+import { script } from '../../verify/simulator/workloads/scripts.ts'
 import { utf8 } from '../support.ts'
 
 const test = suite('namespaces')

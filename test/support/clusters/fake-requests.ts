@@ -1,4 +1,5 @@
 import { Status as ResultStatus, ResultWriter } from '../../../src/consensus/execution/results.ts'
+import { MemoryBudget } from '../../../src/consensus/flow/memory-budget.ts'
 import { METRICS } from '../../../src/consensus/metrics/definitions.ts'
 import { DurationHistogram } from '../../../src/consensus/metrics/durations.ts'
 import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.ts'
@@ -20,7 +21,6 @@ import {
   type Status,
 } from '../../../src/consensus/node/base/requests.ts'
 import { Security } from '../../../src/consensus/node/base/security.ts'
-import { MemoryBudget } from '../../../src/consensus/node/flow/memory-budget.ts'
 import { readU32 } from '../../../src/core/base/bytes.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'

@@ -10,7 +10,7 @@ import {
   RELEASES,
 } from '../../../src/core/protocol/cluster-version.ts'
 
-const DIGESTS = join(import.meta.dirname, '../../upgrade/digests')
+const DIGESTS = join(import.meta.dirname, '../../system/upgrade/digests')
 
 /** `npm run digests` sets this. It writes the files that are missing, and those of a format that is not frozen. */
 const IS_PINNING = process.env.EPAXOS_DIGESTS === 'write'
@@ -33,7 +33,7 @@ export const VERSIONS: readonly ClusterVersion[] = Array.from(
 /**
  * Fails if an entry has no pinned digest, has another one, or is gone, in any format that this release supports.
  *
- * @param list the name of the file in test/upgrade/digests
+ * @param list the name of the file in test/system/upgrade/digests
  */
 export function assertSameInFormat(list: string, entriesAt: (version: ClusterVersion) => readonly Entry[]): void {
   for (const version of VERSIONS) assertPinned(list, version, entriesAt(version).map(digested))

@@ -1,8 +1,14 @@
 import { Duplex } from 'node:stream'
 import type { RedisPort } from '../../../src/server/redis/server.ts'
 import { endOf } from '../../server/redis/compatibility/conversation.ts'
-import { decode, encode, Failure, type RedisCommand, type Reply } from '../../simulator/applications/redis-client.ts'
-import type { SimulatedProcess } from '../../simulator/cluster/process.ts'
+import {
+  decode,
+  encode,
+  Failure,
+  type RedisCommand,
+  type Reply,
+} from '../../verify/simulator/applications/redis-client.ts'
+import type { SimulatedProcess } from '../../verify/simulator/cluster/process.ts'
 
 /** The reply to the commands that are open when the connection closes. */
 export const CLOSED = new Failure('UNKNOWN the connection was closed')

@@ -12,11 +12,11 @@ import {
   type PausableOptions,
   withPausableCluster,
 } from '../../consensus/node/pausable-cluster.ts'
-import { runtimeOf } from '../../simulator/applications/runtime.ts'
-import { Servers } from '../../simulator/applications/servers.ts'
-import { Wire } from '../../simulator/applications/wire.ts'
-import { SimulatedProcess } from '../../simulator/cluster/process.ts'
-import { Counters } from '../../simulator/counters.ts'
+import { runtimeOf } from '../../verify/simulator/applications/runtime.ts'
+import { Servers } from '../../verify/simulator/applications/servers.ts'
+import { Wire } from '../../verify/simulator/applications/wire.ts'
+import { SimulatedProcess } from '../../verify/simulator/cluster/process.ts'
+import { Counters } from '../../verify/simulator/counters.ts'
 import { memberAddress, urlOf } from '../clusters/members.ts'
 import { Random } from '../random.ts'
 import { SiteConnection } from './site-connection.ts'

@@ -9,7 +9,7 @@ import type { Rule } from '../../../src/tools/playground/actions.ts'
 import { type Chapter, playBeats, wordsOf } from '../../../src/tools/playground/chapters/chapter.ts'
 import { CHAPTERS } from '../../../src/tools/playground/chapters/index.ts'
 import { openLab, PlaygroundRun } from '../../../src/tools/playground/run.ts'
-import { RECOVERY } from '../../mutants/protocol/recovery.ts'
+import { RECOVERY } from '../../verify/mutants/protocol/recovery.ts'
 
 const test = suite('the chapters')
 

@@ -1,8 +1,8 @@
 import type { Clock } from '../../base/clock.ts'
+import type { Account } from '../../flow/memory-budget.ts'
 import type { Listeners } from '../base/listeners.ts'
 import type { NotReady } from '../base/not-ready.ts'
 import { OUTAGE_SILENCE_MS, type Resume } from '../base/requests.ts'
-import type { Account } from '../flow/memory-budget.ts'
 
 /** Requests wait until a change has lasted this long, in ms, or half of the request timeout if that is less. */
 const MAX_WAIT_MS = 1000

@@ -1,6 +1,6 @@
+import type { BudgetMetrics } from '../../flow/memory-budget.ts'
 import { METRICS } from '../../metrics/definitions.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import type { BudgetMetrics } from '../flow/memory-budget.ts'
 import { backlogBytes } from './backlog.ts'
 import type { Member } from './member.ts'
 

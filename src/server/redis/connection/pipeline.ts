@@ -1,3 +1,4 @@
+import type { Account } from '../../../consensus/flow/memory-budget.ts'
 import {
   type GroupResponse,
   notReadyRefusal,
@@ -5,7 +6,6 @@ import {
   type Stream,
   whenSettled,
 } from '../../../consensus/node/base/requests.ts'
-import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
 import { ErrorCode } from '../../../core/base/errors.ts'
 import { localKeys } from '../../../store/requests.ts'
 import type { Port } from '../planning/call.ts'

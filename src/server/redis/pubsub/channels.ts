@@ -1,5 +1,5 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
-import type { Account, MemoryBudget } from '../../../consensus/node/flow/memory-budget.ts'
+import type { Account, MemoryBudget } from '../../../consensus/flow/memory-budget.ts'
 import { latin1 } from '../../../core/base/bytes.ts'
 import { effortOf, matches } from '../../../store/base/glob.ts'
 import type { ChannelKind } from '../../../store/encoding/message-command.ts'

@@ -1,6 +1,6 @@
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
+import type { Account } from '../../../consensus/flow/memory-budget.ts'
 import { OUTAGE_SILENCE_MS, type Requests } from '../../../consensus/node/base/requests.ts'
-import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
 import type { ChannelKind } from '../../../store/encoding/message-command.ts'
 import { Role, type Roles } from '../../../store/encoding/roles.ts'
 import { COST_BYTES } from '../resp/parser.ts'

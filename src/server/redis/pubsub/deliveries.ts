@@ -1,6 +1,6 @@
 import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
+import type { Account } from '../../../consensus/flow/memory-budget.ts'
 import type { EpochInstance, Requests } from '../../../consensus/node/base/requests.ts'
-import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
 import type { LoggedMessage, NoticeId } from '../../../store/encoding/message-command.ts'
 import type { MessageListener } from '../../../store/keyspace/messages.ts'
 import type { RedisSession } from '../state/session.ts'

@@ -1,6 +1,6 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
+import type { Account } from '../../../consensus/flow/memory-budget.ts'
 import type { Requests } from '../../../consensus/node/base/requests.ts'
-import type { Account } from '../../../consensus/node/flow/memory-budget.ts'
 import { latin1 } from '../../../core/base/bytes.ts'
 import { databaseOf, hasRedisName } from '../../../store/encoding/databases.ts'
 import { localKeys } from '../../../store/requests.ts'

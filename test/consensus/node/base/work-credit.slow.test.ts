@@ -3,9 +3,9 @@ import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { WorkCredit } from '../../../../src/consensus/node/base/work-credit.ts'
 import { testCluster } from '../../../../src/testing/index.ts'
-import { Failure } from '../../../simulator/applications/redis-client.ts'
 import { type Site, type Sites, type SitesOptions, withSites } from '../../../support/sites/sites.ts'
 import { LaboriousStore, working } from '../../../support/store/laborious-store.ts'
+import { Failure } from '../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('the work credit')
 

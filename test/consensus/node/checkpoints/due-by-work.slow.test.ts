@@ -13,7 +13,7 @@ import { MemoryCheckpoints } from '../../../../src/testing/memory/memory-checkpo
 import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
+import { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 import { identityOf } from '../../transport/observer.ts'
 import { withPausableCluster } from '../pausable-cluster.ts'
 

@@ -8,12 +8,12 @@ import { EpaxosError } from '../../../../src/core/base/errors.ts'
 import { getCommand } from '../../../../src/store/encoding/commands.ts'
 import { sizesCommand } from '../../../../src/store/encoding/queries.ts'
 import { setCommand } from '../../../../src/store/encoding/string-commands.ts'
-import { askGroup, type Replica, reached, settled } from '../../../epochs/steps.ts'
-import type { ReplicaRun } from '../../../simulator/cluster/replica-run.ts'
-import { World } from '../../../simulator/cluster/world.ts'
-import { scripted } from '../../../simulator/scenarios/scenario.ts'
 import { referenceEngine } from '../../../support/clusters/engine-makers.ts'
 import { rejects, throws } from '../../../support/throws.ts'
+import { askGroup, type Replica, reached, settled } from '../../../verify/epochs/steps.ts'
+import type { ReplicaRun } from '../../../verify/simulator/cluster/replica-run.ts'
+import { World } from '../../../verify/simulator/cluster/world.ts'
+import { scripted } from '../../../verify/simulator/scenarios/scenario.ts'
 
 /** The simulated world fails each of these tests if the machine is read while its state is released. */
 const test = suite('a replica releases its state before it loads the checkpoint of a peer')

@@ -55,7 +55,7 @@ function restore(file: string, data: string, journal = DEFAULT_JOURNAL) {
   return restoreBackup({ file, data, id: 0, replicas: 1, journal, machine: new KeyValueMachine() })
 }
 
-const BACKUP = join(import.meta.dirname, '../../../upgrade/format-12.backup')
+const BACKUP = join(import.meta.dirname, '../../../system/upgrade/format-12.backup')
 
 async function increment(replica: Replica, session: string | Uint8Array, first: number): Promise<number> {
   const result = await replica.propose(incrementCommand('n', 1), { session, first, acknowledged: 0 })

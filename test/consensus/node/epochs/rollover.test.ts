@@ -7,7 +7,7 @@ import type { Backlog } from '../../../../src/consensus/node/member/backlog.ts'
 import { EpaxosError } from '../../../../src/core/base/errors.ts'
 import { Refuses } from '../../../../src/core/protocol/messages.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
+import { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 
 const test = suite('EpochRollover')
 

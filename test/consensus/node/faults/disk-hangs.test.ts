@@ -9,7 +9,7 @@ import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
+import { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 import { identityOf } from '../../transport/observer.ts'
 
 const test = suite('a replica whose disk hangs')

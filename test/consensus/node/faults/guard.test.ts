@@ -8,9 +8,9 @@ import { MemoryCheckpoints } from '../../../../src/testing/memory/memory-checkpo
 import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { settled, VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 import { wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../../support/clusters/members.ts'
+import { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 
 const test = suite('an exception in a callback stops only the replica')
 

@@ -2,8 +2,8 @@ import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { BootstrapGuard, LISTEN_MS } from '../../../../src/consensus/node/identity/bootstrap-guard.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 import { suite } from '../../../support/suite.ts'
+import { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 import { identityOf } from '../../transport/observer.ts'
 
 const test = suite('a replica with a new directory')

@@ -3,11 +3,11 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { ClusterVersion } from '../../../../src/core/protocol/cluster-version.ts'
 import { Replica } from '../../../../src/embedded/replica.ts'
-import { until } from '../../../live/cluster.ts'
-import { ListMachine } from '../../../simulator/workloads/list-machine.ts'
 import { withFolder } from '../../../support/cli.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { freePorts } from '../../../support/ports.ts'
+import { until } from '../../../system/live/cluster.ts'
+import { ListMachine } from '../../../verify/simulator/workloads/list-machine.ts'
 
 const test = suite('the version of a state machine')
 

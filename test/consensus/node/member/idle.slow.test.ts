@@ -10,7 +10,7 @@ import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { MemoryDisk } from '../../../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
+import { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 import { identityOf } from '../../transport/observer.ts'
 import { withPausableCluster } from '../pausable-cluster.ts'
 

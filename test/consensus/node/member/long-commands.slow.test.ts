@@ -11,8 +11,8 @@ import {
 } from '../../../../src/consensus/node/base/requests.ts'
 import { getCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { setCommand } from '../../../../src/store/encoding/string-commands.ts'
-import type { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 import { SLOW_KEY, SlowStore } from '../../../support/store/slow-store.ts'
+import type { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 import { type PausableCluster, withPausableCluster } from '../pausable-cluster.ts'
 
 const test = suite('a long command')

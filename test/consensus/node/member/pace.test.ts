@@ -2,8 +2,8 @@ import * as assert from 'uvu/assert'
 import { MemberState } from '../../../../src/consensus/node/member/member-state.ts'
 import { Pace } from '../../../../src/consensus/node/member/turns.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
-import { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 import { suite } from '../../../support/suite.ts'
+import { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 
 const test = suite('the pace of a member')
 

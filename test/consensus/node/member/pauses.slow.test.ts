@@ -5,7 +5,7 @@ import { ANY_REQUESTER, type Requester } from '../../../../src/consensus/node/ba
 import type { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
-import type { SimulatedProcess } from '../../../simulator/cluster/process.ts'
+import type { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 import { type PausableCluster, withPausableCluster } from '../pausable-cluster.ts'
 
 const test = suite('a paused process')

@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
-import type { SimulatedProcess } from '../../../simulator/cluster/process.ts'
 import { SLOW_KEY, SlowStore } from '../../../support/store/slow-store.ts'
 import { suite } from '../../../support/suite.ts'
+import type { SimulatedProcess } from '../../../verify/simulator/cluster/process.ts'
 import { withPausableCluster } from '../pausable-cluster.ts'
 
 const test = suite('the turns of a member')

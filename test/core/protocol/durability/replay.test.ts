@@ -4,7 +4,6 @@ import { Instance } from '../../../../src/core/protocol/instance.ts'
 import { CommandKind, type Message, Phase } from '../../../../src/core/protocol/messages.ts'
 import { type InstanceRecord, type JournalRecord, RecordType } from '../../../../src/core/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
-import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { members } from '../../../support/clusters/members.ts'
@@ -12,6 +11,7 @@ import { batch } from '../../../support/formats/batches.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { throws } from '../../../support/throws.ts'
 import { reduced, volume } from '../../../support/volumes.ts'
+import { conformingSuite } from '../../../verify/proof/conformance/consensus/conforming.ts'
 
 const test = conformingSuite('replay')
 

@@ -6,7 +6,6 @@ import { Instance } from '../../../../src/core/protocol/instance.ts'
 import { CommandKind, MessageType } from '../../../../src/core/protocol/messages.ts'
 import type { InstanceRecord, JournalRecord } from '../../../../src/core/protocol/records.ts'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
-import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { members } from '../../../support/clusters/members.ts'
@@ -15,6 +14,7 @@ import { batch } from '../../../support/formats/batches.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { throws } from '../../../support/throws.ts'
 import { volume } from '../../../support/volumes.ts'
+import { conformingSuite, exemptFromModel } from '../../../verify/proof/conformance/consensus/conforming.ts'
 
 const test = conformingSuite('snapshot of the core')
 

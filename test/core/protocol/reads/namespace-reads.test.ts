@@ -2,8 +2,8 @@ import * as assert from 'uvu/assert'
 import { FootprintBuilder, hashed, hashKey } from '../../../../src/core/engine/footprint.ts'
 import { MessageType, type Probe } from '../../../../src/core/protocol/messages.ts'
 import { namespaceOf } from '../../../../src/store/encoding/namespaces.ts'
-import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { engineMakers } from '../../../support/clusters/engine-makers.ts'
+import { conformingSuite } from '../../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from '../story.ts'
 
 const test = conformingSuite('quorum reads of keys in namespaces')

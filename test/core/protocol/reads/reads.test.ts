@@ -10,12 +10,12 @@ import {
 import { quorums } from '../../../../src/core/protocol/quorums.ts'
 import { MAX_PROBE_READS } from '../../../../src/core/protocol/reads.ts'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
-import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import type { Sent } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers, wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { members } from '../../../support/clusters/members.ts'
 import { batch } from '../../../support/formats/batches.ts'
 import { throws } from '../../../support/throws.ts'
+import { conformingSuite, exemptFromModel } from '../../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from '../story.ts'
 
 const test = conformingSuite('quorum reads')

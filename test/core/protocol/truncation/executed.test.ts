@@ -2,10 +2,10 @@ import * as assert from 'uvu/assert'
 import { DurablyExecuted, ExecutedSet } from '../../../../src/core/protocol/executed.ts'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
-import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
+import { conformingSuite } from '../../../verify/proof/conformance/consensus/conforming.ts'
 
 const test = conformingSuite('executed')
 

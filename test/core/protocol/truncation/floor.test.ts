@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
 import { CommandKind, type Message, MessageType, Phase } from '../../../../src/core/protocol/messages.ts'
-import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type ClusterOptions } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
+import { conformingSuite, exemptFromModel } from '../../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from '../story.ts'
 
 /** Truncation (protocol.md §10): the floor, the floor rule and the delay. */

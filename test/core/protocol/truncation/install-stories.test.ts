@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
-import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
+import { conformingSuite } from '../../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from '../story.ts'
 
 /** Hand-written regression runs in which truncation or an install lost data. */

@@ -6,7 +6,6 @@ import {
   Phase,
   type RecoverOk,
 } from '../../../../src/core/protocol/messages.ts'
-import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type ClusterOptions } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import type { TestReplica } from '../../../support/clusters/test-replica.ts'
@@ -14,6 +13,7 @@ import { batch } from '../../../support/formats/batches.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { throws } from '../../../support/throws.ts'
 import { rounds, volume } from '../../../support/volumes.ts'
+import { conformingSuite, exemptFromModel } from '../../../verify/proof/conformance/consensus/conforming.ts'
 
 /** Installing the checkpoint of a peer (protocol.md §10): replaced, never merged. */
 const test = conformingSuite('install')

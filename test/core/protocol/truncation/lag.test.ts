@@ -1,10 +1,10 @@
 import * as assert from 'uvu/assert'
 import { zeros } from '../../../../src/core/protocol/executed.ts'
 import { MessageType, Mode, Phase } from '../../../../src/core/protocol/messages.ts'
-import { conformingSuite, exemptFromModel } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster, type Sent } from '../../../support/clusters/cluster.ts'
 import { engineMakers, wasmEngine } from '../../../support/clusters/engine-makers.ts'
 import { batch } from '../../../support/formats/batches.ts'
+import { conformingSuite, exemptFromModel } from '../../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from '../story.ts'
 
 /** Members that lag by more slots than the reach of a row allows a message to be ahead. */

@@ -1,10 +1,10 @@
 import * as assert from 'uvu/assert'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
-import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { type EngineMaker, engineMakers } from '../../../support/clusters/engine-makers.ts'
 import type { TestReplica } from '../../../support/clusters/test-replica.ts'
 import { batch } from '../../../support/formats/batches.ts'
+import { conformingSuite } from '../../../verify/proof/conformance/consensus/conforming.ts'
 
 /** Members that were down install checkpoints of their peers, and then those peers crash. */
 const test = conformingSuite('payloads that only a member that was down has')

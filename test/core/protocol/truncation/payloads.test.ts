@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
-import { conformingSuite } from '../../../proof/conformance/consensus/conforming.ts'
 import { Cluster } from '../../../support/clusters/cluster.ts'
 import { engineMakers } from '../../../support/clusters/engine-makers.ts'
 import type { TestReplica } from '../../../support/clusters/test-replica.ts'
 import { batch } from '../../../support/formats/batches.ts'
+import { conformingSuite } from '../../../verify/proof/conformance/consensus/conforming.ts'
 
 /** A batch leaves memory once it has executed: only here if it can be read back, everywhere if it cannot. */
 const test = conformingSuite('payloads in memory')

@@ -1,9 +1,9 @@
 import { join, parse } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { LiveCluster } from '../../../live/cluster.ts'
 import { Cli } from '../../../support/cli.ts'
 import { until } from '../../../support/until.ts'
+import { LiveCluster } from '../../../system/live/cluster.ts'
 import { applicationsIn, clientsOf, killTheirs, languageOf } from './programs.ts'
 
 const test = suite('unmodified Redis applications')

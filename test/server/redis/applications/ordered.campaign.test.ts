@@ -4,12 +4,12 @@ import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { LiveCluster } from '../../../live/cluster.ts'
 import { Cli, withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { NCHAN_MODULE, requiring } from '../../../support/requirements.ts'
 import { TcpProxy } from '../../../support/tcp-proxy.ts'
 import { until } from '../../../support/until.ts'
+import { LiveCluster } from '../../../system/live/cluster.ts'
 import { times } from '../connection/pipelines.ts'
 
 const test = suite('unmodified Redis applications that order their messages')

@@ -1,10 +1,10 @@
 import { readdirSync } from 'node:fs'
 import { parse } from 'node:path'
 import * as assert from 'uvu/assert'
-import type { LiveCluster } from '../../../live/cluster.ts'
 import { Cli } from '../../../support/cli.ts'
 import { canRun } from '../../../support/requirements.ts'
 import { until } from '../../../support/until.ts'
+import type { LiveCluster } from '../../../system/live/cluster.ts'
 import { Client } from '../compatibility/conversation.ts'
 
 interface Language {

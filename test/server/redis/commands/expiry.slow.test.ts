@@ -5,9 +5,9 @@ import { deleteExpiredCommand } from '../../../../src/store/encoding/string-comm
 import { jsonCall } from '../../../../src/store/json/call.ts'
 import { agreedTime } from '../../../../src/store/json/context.ts'
 import type { JsonCommands } from '../../../../src/store/json/types.ts'
-import type { RedisCommand, Reply } from '../../../simulator/applications/redis-client.ts'
 import type { SiteConnection } from '../../../support/sites/site-connection.ts'
 import { ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import type { RedisCommand, Reply } from '../../../verify/simulator/applications/redis-client.ts'
 import { times } from '../connection/pipelines.ts'
 
 const test = suite('what commands see of keys that expire')

@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../../src/consensus/execution/result-buffer.ts'
 import { putCommand } from '../../../../src/store/encoding/commands.ts'
-import type { RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { type Sites, withSites } from '../../../support/sites/sites.ts'
+import type { RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 import { LocalClient } from '../local-client.ts'
 
 const test = suite('KEYS beside writes')

@@ -2,9 +2,9 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { serveRedis } from '../../../../src/server/redis/index.ts'
-import { Failure } from '../../../simulator/applications/redis-client.ts'
 import { Replicas } from '../../../support/clusters/replicas.ts'
 import { withSites } from '../../../support/sites/sites.ts'
+import { Failure } from '../../../verify/simulator/applications/redis-client.ts'
 import { Client } from '../compatibility/conversation.ts'
 
 const test = suite('locks of clients that choose their commands by the version of Redis')

@@ -1,9 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import type { SiteConnection } from '../../../support/sites/site-connection.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import { Failure, type RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('SCAN and KEYS across regions')
 

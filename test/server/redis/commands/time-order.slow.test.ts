@@ -2,8 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { agreedTime } from '../../../../src/store/json/context.ts'
-import type { RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import type { RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 import { LocalClient } from '../local-client.ts'
 
 const test = suite('time along conflicting writes')

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { LiveCluster } from '../../../live/cluster.ts'
+import { LiveCluster } from '../../../system/live/cluster.ts'
 import { Client } from '../compatibility/conversation.ts'
 
 const test = suite('TIME and the run ID of real processes')

@@ -4,10 +4,10 @@ import { type Footprint, FootprintBuilder } from '../../../../src/core/engine/fo
 import { FORMAT_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import { ResultOutcome } from '../../../../src/store/encoding/command-results.ts'
 import { Code, putCommand, sequenceCommand } from '../../../../src/store/encoding/commands.ts'
-import type { RedisCommand, Reply } from '../../../simulator/applications/redis-client.ts'
 import { keepLinksOpen, rollOver } from '../../../support/sites/epochs.ts'
 import type { SiteConnection } from '../../../support/sites/site-connection.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import type { RedisCommand, Reply } from '../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('WATCH beside concurrent writes')
 

@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { OUTAGE_SILENCE_MS } from '../../../../src/core/protocol/timing.ts'
-import { Failure, type RedisCommand, type Reply } from '../../../simulator/applications/redis-client.ts'
 import { memberAddress } from '../../../support/clusters/members.ts'
 import { keepLinksOpen, rollOver } from '../../../support/sites/epochs.ts'
 import { CLOSED } from '../../../support/sites/site-connection.ts'
 import { FIVE_SITES_MS, ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import { Failure, type RedisCommand, type Reply } from '../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('Redis commands wait during an epoch change')
 

@@ -1,10 +1,10 @@
 /** What happens to the writes in flight when a replica gives up its clients, or a client its replica (outages.md). */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Failure, type RedisCommand, type Reply } from '../../../simulator/applications/redis-client.ts'
 import { CLOSED, type SiteConnection } from '../../../support/sites/site-connection.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
 import { LaboriousStore, working } from '../../../support/store/laborious-store.ts'
+import { Failure, type RedisCommand, type Reply } from '../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('giving up, in virtual time')
 

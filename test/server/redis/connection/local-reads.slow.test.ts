@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { MAX_LOCAL_AGE_MS } from '../../../../src/consensus/node/base/requests.ts'
-import type { Reply } from '../../../simulator/applications/redis-client.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import type { Reply } from '../../../verify/simulator/applications/redis-client.ts'
 import { assertAtMost, brief, ONE_ROUND_TRIP, send, times } from './pipelines.ts'
 
 const test = suite('READONLY on the Redis port, in virtual time')

@@ -3,8 +3,8 @@ import * as assert from 'uvu/assert'
 import { rolloverOf } from '../../../../src/consensus/node/epochs/changes.ts'
 import type { CoreHandle } from '../../../../src/core/protocol/handle.ts'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
-import type { RedisCommand, Reply } from '../../../simulator/applications/redis-client.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import type { RedisCommand, Reply } from '../../../verify/simulator/applications/redis-client.ts'
 import { assertAtMost, assertNoFailure, brief, times } from './pipelines.ts'
 
 const test = suite('multi-key reads on the Redis port, in virtual time')

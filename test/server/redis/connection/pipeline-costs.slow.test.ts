@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { encode, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { Random } from '../../../support/random.ts'
 import { type Site, withSites } from '../../../support/sites/sites.ts'
+import { encode, type RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 import { assertAtMost, assertNoFailure, brief, ONE_ROUND_TRIP, send, times } from './pipelines.ts'
 
 const test = suite('the cost of Redis pipelines across regions, in virtual time')

@@ -1,12 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { SimulatedCrowd } from '../../../flood/simulated/crowd.ts'
-import { withBusySites } from '../../../flood/simulated/flood.ts'
-import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { openAccounts } from '../../../support/accounts.ts'
 import { withholdQuanta } from '../../../support/quanta.ts'
 import { CLOSED } from '../../../support/sites/site-connection.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
+import { SimulatedCrowd } from '../../../system/flood/simulated/crowd.ts'
+import { withBusySites } from '../../../system/flood/simulated/flood.ts'
+import { Failure, type RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('long pipelines are slowed down, and not refused')
 

@@ -1,7 +1,7 @@
 import * as assert from 'uvu/assert'
-import { Failure, type RedisCommand, type Reply } from '../../../simulator/applications/redis-client.ts'
 import type { SiteConnection } from '../../../support/sites/site-connection.ts'
 import type { Sites } from '../../../support/sites/sites.ts'
+import { Failure, type RedisCommand, type Reply } from '../../../verify/simulator/applications/redis-client.ts'
 
 /** One round trip, with the turns and disk writes that belong to it. */
 export const ONE_ROUND_TRIP = 1.1

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { RedisCommand, Reply } from '../../../simulator/applications/redis-client.ts'
 import { type Sites, withSites } from '../../../support/sites/sites.ts'
+import type { RedisCommand, Reply } from '../../../verify/simulator/applications/redis-client.ts'
 import { assertAtMost, send, times } from '../connection/pipelines.ts'
 
 const test = suite('other clients get their turn between expensive writes, in virtual time')

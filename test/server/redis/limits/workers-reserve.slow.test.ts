@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import type { SiteConnection } from '../../../support/sites/site-connection.ts'
 import { type Sites, withSites } from '../../../support/sites/sites.ts'
+import { Failure, type RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 import { assertAtMost, assertNoFailure, times } from '../connection/pipelines.ts'
 
 const test = suite("producers cannot spend the workers' part of the reserve, in virtual time")

@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
 import { encodeSubscription } from '../../../../src/server/redis/pubsub/audience.ts'
 import { parseGrant, Roles } from '../../../../src/store/encoding/roles.ts'
-import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { type Site, withSites } from '../../../support/sites/sites.ts'
 import { suite } from '../../../support/suite.ts'
+import { Failure, type RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 import { times } from '../connection/pipelines.ts'
 
 const test = suite('the counts of subscribers')

@@ -6,10 +6,10 @@ import { putCommand } from '../../../../src/store/encoding/commands.ts'
 import { publishCommand } from '../../../../src/store/encoding/message-command.ts'
 import { orderOf, scriptCommand } from '../../../../src/store/encoding/script-command.ts'
 import { interferes } from '../../../../src/testing/check/commands.ts'
-import { Failure, type RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
 import { suite } from '../../../support/suite.ts'
+import { Failure, type RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 import { times } from '../connection/pipelines.ts'
 
 const test = suite('the order and the loss of messages')

@@ -1,11 +1,11 @@
 import * as assert from 'uvu/assert'
 import { FORMAT_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
-import { Failure, type RedisCommand, type Reply } from '../../../simulator/applications/redis-client.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { CLOSED, type SiteConnection } from '../../../support/sites/site-connection.ts'
 import { ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
 import { suite } from '../../../support/suite.ts'
 import { rounds, volume } from '../../../support/volumes.ts'
+import { Failure, type RedisCommand, type Reply } from '../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('the messages of writes whose replies reach no client')
 

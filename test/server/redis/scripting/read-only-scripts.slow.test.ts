@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { RedisCommand } from '../../../simulator/applications/redis-client.ts'
 import { type Sites, withSites } from '../../../support/sites/sites.ts'
+import type { RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
 import { assertAtMost, brief, ONE_ROUND_TRIP, send, times } from '../connection/pipelines.ts'
 import { countRuns, MARK } from './runs.ts'
 

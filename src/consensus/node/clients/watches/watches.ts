@@ -10,9 +10,9 @@ import type { ChangeGap, ChangeListener, Watchable } from '../../../execution/ma
 import { ResultWriter, Status } from '../../../execution/results.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
 import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT, putType } from '../../../execution/watch.ts'
+import type { Room } from '../../../flow/memory-budget.ts'
 import type { GroupResponse, Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import type { Room } from '../../flow/memory-budget.ts'
 import { ChangeLog, copyChanges, type Span } from './change-log.ts'
 import { PrefixIndex } from './prefix-index.ts'
 

@@ -10,9 +10,9 @@ import { EpaxosError, type ErrorCode } from '../../../../../src/core/base/errors
 import { ResultOutcome, readResult } from '../../../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { setCommand } from '../../../../../src/store/encoding/string-commands.ts'
-import { WALL_MS } from '../../../../simulator/cluster/process.ts'
 import { throws } from '../../../../support/throws.ts'
 import { volume } from '../../../../support/volumes.ts'
+import { WALL_MS } from '../../../../verify/simulator/cluster/process.ts'
 
 const test = suite('keys expire')
 

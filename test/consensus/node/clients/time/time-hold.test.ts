@@ -5,7 +5,7 @@ import { MAX_HOLD_MS, TimeHold } from '../../../../../src/consensus/node/clients
 import { KeyValueStore } from '../../../../../src/embedded/key-value-store.ts'
 import { getCommand } from '../../../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../../../src/store/encoding/data-command.ts'
-import { script } from '../../../../upgrade/limit-cases.ts'
+import { script } from '../../../../system/upgrade/limit-cases.ts'
 
 const test = suite('requests that wait for the agreed time')
 

@@ -3,12 +3,12 @@ import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
-import { degrade } from '../../../../simulator/cost/degraded.ts'
 import { Random } from '../../../../support/random.ts'
 import { KEYS, type Keys, startWorkload } from '../../../../support/sites/conflicts.ts'
 import { assertCounted, Load } from '../../../../support/sites/load.ts'
 import { FIVE_SITES_MS } from '../../../../support/sites/sites.ts'
 import { some } from '../../../../support/volumes.ts'
+import { degrade } from '../../../../verify/simulator/cost/degraded.ts'
 import { type PausableCluster, withPausableCluster } from '../../pausable-cluster.ts'
 
 const test = suite('full forwarding, in virtual time')

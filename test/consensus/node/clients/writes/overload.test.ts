@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Admission } from '../../../../../src/consensus/node/flow/admission.ts'
+import { Admission } from '../../../../../src/consensus/flow/admission.ts'
 
 const test = suite('admission')
 

@@ -1,11 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { PreparedGroup } from '../../../../../src/consensus/execution/prepare-group.ts'
+import { MemoryBudget } from '../../../../../src/consensus/flow/memory-budget.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { ANY_REQUESTER } from '../../../../../src/consensus/node/base/requests.ts'
 import { Entry, OpenStream } from '../../../../../src/consensus/node/clients/writes/groups/entry.ts'
 import { WorkShares } from '../../../../../src/consensus/node/clients/writes/groups/work-shares.ts'
-import { MemoryBudget } from '../../../../../src/consensus/node/flow/memory-budget.ts'
 
 const test = suite('the shares of work')
 

@@ -1,4 +1,4 @@
-/** These steps of test/backlogs build and clear a backlog of bull. See ../bulk/steps.mjs. */
+/** These steps of test/system/backlogs build and clear a backlog of bull. See ../bulk/steps.mjs. */
 import Queue from 'bull'
 import { counts, runSteps, server } from '../bulk/steps.mjs'
 import { addJobs, report, untilNone } from './jobs.mjs'

@@ -1,4 +1,4 @@
-/** These steps of test/backlogs build and clear backlogs of BullMQ. See ../bulk/steps.mjs. */
+/** These steps of test/system/backlogs build and clear backlogs of BullMQ. See ../bulk/steps.mjs. */
 import { randomUUID } from 'node:crypto'
 import { setTimeout as pause } from 'node:timers/promises'
 import { Queue, Worker } from 'bullmq'

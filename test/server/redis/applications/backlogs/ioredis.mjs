@@ -1,4 +1,4 @@
-/** These steps of test/backlogs write large sets of UUIDs through ioredis. See ../bulk/steps.mjs. */
+/** These steps of test/system/backlogs write large sets of UUIDs through ioredis. See ../bulk/steps.mjs. */
 import { randomUUID } from 'node:crypto'
 import { Redis } from 'ioredis'
 import { batches, runSteps, server } from '../bulk/steps.mjs'

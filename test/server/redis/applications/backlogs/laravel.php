@@ -1,5 +1,5 @@
 <?php
-// These steps of test/backlogs build and clear a backlog of Laravel's queue. See ../bulk/steps.mjs.
+// These steps of test/system/backlogs build and clear a backlog of Laravel's queue. See ../bulk/steps.mjs.
 
 use Illuminate\Support\Str;
 

@@ -1,8 +1,8 @@
 import { join, parse } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { LiveCluster } from '../../../../live/cluster.ts'
 import { requiring } from '../../../../support/requirements.ts'
+import { LiveCluster } from '../../../../system/live/cluster.ts'
 import { RealRedis, redisBinary } from '../../real-redis.ts'
 import { applicationsIn, runApplication } from '../programs.ts'
 

@@ -1,10 +1,10 @@
 import { join, parse } from 'node:path'
 import * as assert from 'uvu/assert'
-import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
 import { sideBySide } from '../../../../support/side-by-side.ts'
 import { until } from '../../../../support/until.ts'
 import { volume } from '../../../../support/volumes.ts'
+import { LiveCluster } from '../../../../system/live/cluster.ts'
 import { applicationsIn, killTheirs, languageOf } from '../programs.ts'
 import { Account } from './account.ts'
 

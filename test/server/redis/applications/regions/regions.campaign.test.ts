@@ -2,11 +2,11 @@
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { LiveCluster } from '../../../../live/cluster.ts'
 import { Cli } from '../../../../support/cli.ts'
 import { requiring } from '../../../../support/requirements.ts'
 import { TcpProxy } from '../../../../support/tcp-proxy.ts'
 import { until } from '../../../../support/until.ts'
+import { LiveCluster } from '../../../../system/live/cluster.ts'
 import { languageOf } from '../programs.ts'
 
 const test = suite('Redis clients across regions')

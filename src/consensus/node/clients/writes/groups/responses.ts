@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../../../../../core/base/errors.ts'
 import type { Budget } from '../../../../execution/batch-execution.ts'
+import type { MemoryBudget } from '../../../../flow/memory-budget.ts'
 import type { GroupResponse, Respond } from '../../../base/requests.ts'
-import type { MemoryBudget } from '../../../flow/memory-budget.ts'
 import type { Entry } from './entry.ts'
 
 interface Executed {

@@ -2,7 +2,7 @@ import type { Halt } from '../../../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../../../execution/batch-execution.ts'
 import { MAX_BASE_WORK, TRIAL_SHARE } from '../../../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
-import { LIGHT_WORK, UNIT_NS } from '../../../flow/work.ts'
+import { LIGHT_WORK, UNIT_NS } from '../../../../flow/work.ts'
 import type { Entry, OpenStream } from './entry.ts'
 
 /** The spare work that first trials share, and the work of all retrials, as parts of the work limit. */

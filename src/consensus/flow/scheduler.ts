@@ -1,0 +1,261 @@
+import type { LoopClock } from '../base/clock.ts'
+import { AcceptDebt } from './accept-priority.ts'
+import { Scarcity } from './backpressure.ts'
+import { type Contender, FairQueue, MAX_WAIT_MS, type Reason } from './fair-queue.ts'
+import { RestingTasks } from './rests.ts'
+import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from './work.ts'
+
+/** The quantum of a connection without competitors. */
+const MAX_QUANTUM_WORK = 8 << 20
+
+/** The work of one sync is being written, that of another waits for it, and that of a third is being prepared. */
+const SYNC_FACTOR = 3
+
+/**
+ * An HTTP or WebSocket request is refused if both it and its connection have waited longer for a quantum, because a
+ * paused socket hides a close.
+ */
+const MAX_DEFERRED_MS = 2000
+export const OVERDUE = 'the request has waited too long for its turn'
+
+export interface PipelineRoom {
+  /** The work that the queue of writes can take without delay. It counts only the size and number of commands. */
+  readonly work: number
+  /** The parts of a flight that the network takes across regions, and that the disks take. */
+  readonly roundTripMs: number
+  readonly syncMs: number
+}
+
+/**
+ * Decides when the heavy connections of all ports get their quanta, and how large these are (flow.md). They wait in the
+ * {@link FairQueue} with their input unparsed. They have only a window of work in flight together, so that the later
+ * queues, which serve in order of arrival, stay short.
+ */
+export class Scheduler {
+  /** The member of the current epoch sets this. */
+  room: () => PipelineRoom = () => ({ work: Number.POSITIVE_INFINITY, roundTripMs: 0, syncMs: 0 })
+  readonly scarcity: Scarcity
+  /** These tasks run at the start of a slice, because each stands for a whole queue of clients. */
+  readonly first: RestingTasks
+  /** The `Flow.extraWork` of the first commands of recent connections, by their kind. */
+  readonly newcomerWork: Map<string, number> = new Map()
+  /** The part of {@link heavyWork} that consists of reads, which wait for no disk. The flows maintain it. */
+  readWork = 0
+  /**
+   * The quantum of a light connection. Its input may hold more commands than its size suggests, and is then best kept
+   * in one group. After a slice of such groups, the next ones of the iteration are cut. Only this class changes it.
+   */
+  lightQuantumWork: number = MIN_QUANTUM_WORK
+  readonly #clock: LoopClock
+  readonly #queue = new FairQueue()
+  readonly #acceptDebt: AcceptDebt
+  /** The predicted work that heavy connections have in flight, and that light ones have submitted since a quantum. */
+  #heavyWork = 0
+  #lightWork = 0
+  /** The work of the quanta since the last slice began. */
+  #spentWork = 0
+  /** The work of the requests since then that were taken for light, and were not. */
+  #misjudgedWork = 0
+  /** When the last slice began; and the time and the idle time at the last quantum. All are in ms. */
+  #sliceMs = 0
+  #quantumMs = 0
+  #quantumIdleMs = 0
+  #isScheduled = false
+  #isPolling = false
+  #iteration = 0
+  #isIterating = false
+
+  constructor(clock: LoopClock) {
+    this.#clock = clock
+    this.scarcity = new Scarcity(clock)
+    this.first = new RestingTasks(clock, () => this.#schedule())
+    this.#acceptDebt = new AcceptDebt(clock)
+  }
+
+  /** The number of connections that wait for a quantum. */
+  get waiting(): number {
+    return this.#queue.waiting.size
+  }
+
+  get heavyWork(): number {
+    return this.#heavyWork
+  }
+
+  /** A number that is the same only within one iteration of the event loop. */
+  get iteration(): number {
+    if (!this.#isIterating) this.#clock.soon(this.#endIteration)
+    this.#isIterating = true
+    return this.#iteration
+  }
+
+  readonly #endIteration = (): void => {
+    this.#iteration++
+    this.#isIterating = false
+  }
+
+  /** Implements `Flow.ask` for a heavy connection. */
+  ask(contender: Contender, bytes: number, onQuantum: (work: number) => void): number {
+    if (contender.onQuantum === null) {
+      this.#queue.enter(contender)
+      if (this.#spentWork < SLICE_WORK) {
+        if (this.waiting === 0 && this.#fits(contender, this.#isStalled)) return this.#grant(contender, null)
+        // Loaders keep the window full, so a single request would wait for their flight before its own.
+        if (this.#queue.isModest(contender) && this.#fits(contender, false, SLICE_WORK))
+          return this.#spend(contender, 'debt', MIN_QUANTUM_WORK)
+      }
+      this.#queue.add(contender, this.#clock.now())
+      this.#schedule()
+    }
+    contender.input.wait(bytes, this.#clock.now())
+    contender.onQuantum = onQuantum
+    return 0
+  }
+
+  cancel(contender: Contender): void {
+    if (contender.onQuantum !== null) this.#queue.remove(contender, this.#clock.now())
+  }
+
+  /** Whether the oldest input of a connection must be refused. That of a connection that is being served is not. */
+  isLate({ hasDeadline, input, quantumMs }: Contender, nowMs: number = this.#clock.now()): boolean {
+    return hasDeadline && Math.min(input.oldestMs(nowMs), nowMs - quantumMs) > MAX_DEFERRED_MS
+  }
+
+  /** Counts the predicted work of a request. `heavyWork` is the same, or 0 if the connection is light. */
+  submitted(contender: Contender, work: number, heavyWork: number): void {
+    contender.heavyWork += heavyWork
+    this.#heavyWork += heavyWork
+    this.#lightWork += work - heavyWork
+    if (heavyWork > 0) return this.#queue.submitted(contender, heavyWork)
+    if (work <= LIGHT_WORK) return
+    this.#misjudgedWork += work
+    if (this.#misjudgedWork < SLICE_WORK) return
+    this.lightQuantumWork = LIGHT_WORK
+    this.#schedule()
+  }
+
+  /**
+   * Charges the work of a request that has its response, and of which `heavyWork` was counted as in flight.
+   *
+   * @param reason that of the quantum in which it was submitted
+   */
+  charge(contender: Contender, work: number, heavyWork: number, reason: Reason | null): void {
+    contender.heavyWork -= heavyWork
+    this.#heavyWork -= heavyWork
+    this.#queue.count(contender, reason, work - heavyWork)
+    this.#queue.charge(contender, work)
+    this.#acceptDebt.incur()
+    if (this.waiting > 0) this.#schedule()
+  }
+
+  /**
+   * Whether the window has room for a quantum. Beside a slice, it holds work that waits for the network and disks.
+   * A connection that keeps no other one waiting may also have its largest quantum in flight.
+   */
+  #fits(contender: Contender, isStalled: boolean, spareWork = 0): boolean {
+    const { work, roundTripMs, syncMs } = this.room()
+    if (work <= 0) return this.#heavyWork < MIN_QUANTUM_WORK
+    const ownWork = this.waiting > 1 ? 0 : Math.min(contender.heavyWork, MAX_QUANTUM_WORK)
+    const syncWork = Math.min(SYNC_FACTOR * syncMs * WORK_PER_MS, this.#heavyWork - this.readWork)
+    const windowWork = SLICE_WORK + roundTripMs * WORK_PER_MS + syncWork
+    return isStalled || this.#heavyWork - ownWork < windowWork + spareWork
+  }
+
+  /** Whether the work in flight does not keep the replica busy: it has had a slice to spare since the last quantum. */
+  get #isStalled(): boolean {
+    return this.#idleMs - this.#quantumIdleMs + this.#lightWork / WORK_PER_MS >= SLICE_MS
+  }
+
+  get #idleMs(): number {
+    return this.#clock.idle?.() ?? this.#clock.now()
+  }
+
+  /** Starts a quantum of a connection that is not in the queue, and returns its work. */
+  #grant(contender: Contender, reason: Reason | null, maxWork = MAX_QUANTUM_WORK): number {
+    const isAlone = this.waiting === 0 && this.#heavyWork === contender.heavyWork
+    // The guess for a newcomer may be far too low.
+    const isWhole = (reason === 'age' || reason === 'growth') && !contender.isNewcomer && !this.scarcity.isScarce
+    const fairWork = isAlone ? MAX_QUANTUM_WORK : SLICE_WORK / (isWhole ? 1 : this.waiting + 1)
+    const roomWork = this.room().work * contender.workFactor
+    const work = Math.min(Math.max(Math.min(fairWork, roomWork), MIN_QUANTUM_WORK), maxWork)
+    this.#lightWork = 0
+    this.#quantumMs = this.#clock.now()
+    this.#quantumIdleMs = this.#idleMs
+    return this.#spend(contender, reason, work)
+  }
+
+  /** Counts a quantum against the slice, and returns its work. That of a modest request does not end a stall. */
+  #spend(contender: Contender, reason: Reason | null, work: number): number {
+    const spentWork = Math.min(contender.inputWork, Math.max(work, contender.extraWork))
+    this.#spentWork += spentWork
+    contender.quantumMs = this.#clock.now()
+    this.#queue.chargeQuantum(contender, reason, spentWork)
+    this.#acceptDebt.incur()
+    if (this.#spentWork >= SLICE_WORK) this.#schedule()
+    return work
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    this.#acceptDebt.resume(this.#clock.now())
+    this.#clock.soon(this.#runSlice)
+  }
+
+  readonly #runSlice = (): void => {
+    const clock = this.#clock
+    const nowMs = clock.now()
+    const mayWait = nowMs < this.#sliceMs + MAX_WAIT_MS
+    if (this.scarcity.isScarce && mayWait) return clock.after(SLICE_MS, this.#runSlice)
+    if (this.#acceptDebt.update(nowMs) && mayWait) return clock.soon(this.#runSlice)
+    this.#sliceMs = nowMs
+    this.#spentWork = this.#misjudgedWork = 0
+    this.lightQuantumWork = MIN_QUANTUM_WORK
+    if (this.first.run()) this.#acceptDebt.incur()
+    this.#refuseLate(nowMs)
+    const isBlocked = !this.#runQuanta(nowMs)
+    this.#isScheduled = (this.waiting > 0 && !isBlocked) || this.#spentWork >= SLICE_WORK
+    if (this.#isScheduled) clock.soon(this.#runSlice)
+    else if (isBlocked && !this.#isPolling) {
+      this.#isPolling = true
+      clock.after(SLICE_MS, () => {
+        this.#isPolling = false
+        this.#schedule()
+      })
+    }
+  }
+
+  /** Refusals would otherwise take the quanta of the requests that they replace, and a crowd would never leave. */
+  #refuseLate(startMs: number): void {
+    for (const contender of this.#queue.waiting) {
+      if (!this.isLate(contender, startMs)) continue
+      const { onQuantum } = contender
+      this.#queue.remove(contender, startMs)
+      onQuantum?.(0)
+      if (this.#clock.now() >= startMs + SLICE_MS) return
+    }
+  }
+
+  /** Runs the quanta of a slice. Returns false if the next one must wait for work in flight. */
+  #runQuanta(startMs: number): boolean {
+    const isStalled = this.#isStalled
+    const isForced = startMs >= this.#quantumMs + MAX_WAIT_MS
+    while (this.waiting > 0) {
+      const [next, reason] = this.#queue.next(startMs)
+      if (this.#fits(next, isStalled)) this.#runQuantum(next, reason, MAX_QUANTUM_WORK)
+      else {
+        // Only its reply may reveal that a client has left, so the overdue connections run one command each.
+        const overdue = isForced ? this.#queue.overdue(startMs) : undefined
+        if (overdue === undefined) return false
+        this.#runQuantum(overdue, 'overdue', 1)
+      }
+      if (this.#clock.now() >= startMs + SLICE_MS || this.#spentWork >= SLICE_WORK) break
+    }
+    return true
+  }
+
+  #runQuantum(contender: Contender, reason: Reason, maxWork: number): void {
+    const { onQuantum } = contender
+    this.#queue.take(contender, this.#clock.now())
+    onQuantum?.(this.#grant(contender, reason, maxWork))
+  }
+}

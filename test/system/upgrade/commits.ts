@@ -1,0 +1,20 @@
+import { FORMAT_VERSION, RELEASES } from '../../../src/core/protocol/cluster-version.ts'
+
+/** A development build of format 12, which calls itself 0.2.0. Its clusters migrate through a backup. */
+export const BEFORE_RELEASES = 'ca4a4b82007418acb36a02fd3ca5b1e67273a822'
+
+/** The commit of each release, by version, oldest first. A commit cannot name itself, so a later one adds it here. */
+export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
+  '0.3.0': '806dbcc0923e16ef97cf878b7e70d3f49618cf08',
+  '0.4.0': '1ca489850685b1d5f1154795045b9d47c0668c61',
+  '0.5.0': '5b693b5525e343c8c6e816dcace4ac9261984e04',
+  '0.6.0': 'caaeadab6d092d8b925dea19b60bb132d9057844',
+}
+
+/** The release that introduced each format, if it has a commit, oldest first. */
+export const RELEASED = Object.entries(RELEASES)
+  .map(([format, release]) => ({ format: Number(format), release, commit: RELEASE_COMMITS[release] as string }))
+  .filter(({ commit }) => commit !== undefined)
+
+/** Those whose binaries the working tree accepts as peers. */
+export const SUPPORTED_RELEASES = RELEASED.filter(({ format }) => format >= FORMAT_VERSION - 1)

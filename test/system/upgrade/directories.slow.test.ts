@@ -1,0 +1,189 @@
+/**
+ * Each released format has an archive of data directories, which its release has written with write-directories.ts.
+ * Never regenerate one: if a test fails, this build no longer opens what users have stored.
+ */
+import { execFileSync } from 'node:child_process'
+import { createHash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { brotliDecompressSync } from 'node:zlib'
+import * as assert from 'uvu/assert'
+import { connect } from '../../../src/client/index.ts'
+import * as core from '../../../src/core/index.ts'
+import { FORMAT_VERSION, RELEASES } from '../../../src/core/protocol/cluster-version.ts'
+import { runCli, withFolder } from '../../support/cli.ts'
+import { requiring } from '../../support/requirements.ts'
+import { sideBySide } from '../../support/side-by-side.ts'
+import { some } from '../../support/volumes.ts'
+import { LiveCluster, until } from '../live/cluster.ts'
+import { WORKING_TREE } from './builds.ts'
+import {
+  archiveOf,
+  CACHED_SCRIPT,
+  type Contents,
+  connectRedis,
+  embeddedProgram,
+  LAST_KEY,
+  type Recorded,
+  readContents,
+  STORED_CLUSTERS,
+  type StoredCluster,
+  type StoredRawNodes,
+} from './directories.ts'
+import { Features } from './features.ts'
+import { RawNodes } from './raw-nodes.ts'
+
+const test = sideBySide('the data directories that each release has written', 2)
+const withTar = requiring(test, 'tar', 'packages of test/server/redis/applications')
+
+/** Runs `tar` on the archive of a format, and returns its output. */
+function tar(format: number, ...args: string[]): string {
+  const input = brotliDecompressSync(readFileSync(archiveOf(format)))
+  return execFileSync('tar', ['-f', '-', ...args], { input, encoding: 'utf8', maxBuffer: 1 << 30 })
+}
+
+const recordOf = <T>(format: number, name: string): T => JSON.parse(tar(format, '-xO', `./${name}.json`))
+
+const extract = (format: number, name: string, folder: string) =>
+  void tar(format, '-xm', '-C', folder, '--no-same-owner', '--strip-components=2', `./${name}`)
+
+async function run(...line: string[]): Promise<string> {
+  const { code, stdout, stderr } = await runCli(line)
+  assert.is(code, 0, `epaxos ${line.join(' ')}: ${stderr}`)
+  return stdout
+}
+
+/** Waits until all members are ready and agree. Fails with the log of one that exits instead. */
+async function settle(cluster: LiveCluster): Promise<void> {
+  await until('all replicas are ready', async () => {
+    assert.equal(cluster.crashes, [], cluster.crashes.join('\n'))
+    return (await Promise.all(cluster.ids.map((id) => cluster.isReady(id)))).every(Boolean)
+  })
+  await cluster.converged()
+}
+
+async function assertContents(cluster: LiveCluster, expected: Contents): Promise<void> {
+  for (const id of cluster.ids) {
+    const found = await readContents(cluster.redisPort(id))
+    for (const key of Object.keys({ ...expected, ...found }))
+      assert.ok(
+        JSON.stringify(found[key]) === JSON.stringify(expected[key]),
+        `replica ${id}: ${key.slice(0, 60)} differs`,
+      )
+  }
+}
+
+/** Writes with each feature, which must behave as in this format. */
+async function useFeatures(cluster: LiveCluster, format: number, id: string): Promise<void> {
+  const [features, connection] = [new Features(format), () => connectRedis(cluster.redisPort(0))]
+  await features.tryAll(connection, id)
+  const redis = connection()
+  await features.check(redis).finally(() => redis.disconnect())
+  // One feature writes a key that expires soon, which must not disappear between two reads of the contents.
+  const other = connection()
+  const isGone = async () => `${await other.call('keys', 'brief/*')}` === ''
+  await until('the key has expired', isGone).finally(() => other.disconnect())
+}
+
+/** Checks the state that no read of a key shows. */
+async function assertOtherState(cluster: LiveCluster, { isEmbedded }: StoredCluster): Promise<void> {
+  const [redis, db] = [connectRedis(cluster.redisPort(0)), await connect(cluster.url(0))]
+  try {
+    const digest = createHash('sha1').update(CACHED_SCRIPT).digest('hex')
+    assert.is(await redis.call('evalsha', digest, '1', LAST_KEY), 'acknowledged')
+    const lock = await db.lock('job')
+    assert.is(lock.token, 3)
+    await lock.release()
+    if (isEmbedded) assert.is(await db.call('charge', 'ada'), 1000 - 10 - 15 - 15)
+  } finally {
+    redis.disconnect()
+    await db.close()
+  }
+}
+
+async function openAndUpgrade(format: number, stored: StoredCluster): Promise<void> {
+  const { name, journals, isEmbedded } = stored
+  const { contents, stateHash } = recordOf<Recorded>(format, name)
+  const program = isEmbedded ? await embeddedProgram(WORKING_TREE, 1) : WORKING_TREE.program
+  const prepare = async (folder: string) => extract(format, name, folder)
+  await LiveCluster.use(
+    { replicas: journals.length, program: () => program, prepare, unready: true },
+    async (cluster) => {
+      await settle(cluster)
+      await assertContents(cluster, contents)
+      await cluster.converged()
+      const status = await cluster.status(0)
+      assert.equal([status.clusterVersion.format, status.stateHash], [format, stateHash])
+      await assertOtherState(cluster, stored)
+      await useFeatures(cluster, format, 'opened')
+
+      await run('upgrade', '--url', cluster.url(0))
+      for (const id of cluster.ids) {
+        const isUpgraded = async () => (await cluster.status(id)).clusterVersion.format === FORMAT_VERSION
+        await until(`replica ${id} is upgraded`, isUpgraded)
+      }
+      await settle(cluster)
+      await useFeatures(cluster, FORMAT_VERSION, 'upgraded')
+      const written = await readContents(cluster.redisPort(0))
+      // The features and the command of the application write these again.
+      const kept = Object.entries(contents).filter(([key]) => !['0 full', '0 ada'].includes(key))
+
+      await Promise.all(cluster.ids.map((id) => cluster.stop(id, 'SIGKILL')))
+      for (const id of cluster.ids) cluster.start(id)
+      await settle(cluster)
+      await assertContents(cluster, { ...written, ...Object.fromEntries(kept) })
+    },
+  )
+}
+
+function restoreSurvivor(format: number, { name }: StoredCluster, id: number): Promise<void> {
+  return withFolder(async (old) => {
+    extract(format, name, old)
+    const survivor = join(old, `${id}`)
+    assert.match(await run('inspect', survivor), new RegExp(`^format +${format}$`, 'm'))
+    const alone = (folder: string) => ['--data', join(folder, '0'), '--id', '0', '--replicas', '1']
+    const prepare = async (folder: string) =>
+      void (await run('restore', join(old, 'backup'), '--from-survivor', survivor, ...alone(folder)))
+    await LiveCluster.use({ replicas: 1, prepare }, (cluster) =>
+      assertContents(cluster, recordOf<Recorded>(format, name).contents),
+    )
+  })
+}
+
+const OF_THREE = STORED_CLUSTERS.filter(({ isEmbedded }) => !isEmbedded)
+const EMBEDDED = STORED_CLUSTERS.filter(({ isEmbedded }) => isEmbedded)
+const SURVIVORS = OF_THREE.flatMap((stored) => [0, 1, 2].map((id) => [stored, id] as const))
+
+for (const [key, release] of Object.entries(RELEASES)) {
+  const format = Number(key)
+  /** Each release begins its sample at another case. */
+  const sample = <T>(cases: readonly T[]) => {
+    const at = format % cases.length
+    return some('stored directories', [...cases.slice(at), ...cases.slice(0, at)], 1)
+  }
+
+  for (const stored of [...sample(OF_THREE), ...sample(EMBEDDED)]) {
+    withTar(`${release}: ${stored.name} opens whole, accepts writes, and survives an upgrade and a kill`, () =>
+      openAndUpgrade(format, stored),
+    )
+  }
+
+  for (const [stored, id] of sample(SURVIVORS)) {
+    withTar(`${release}: replica ${id} of ${stored.name} can be inspected, and restored as a survivor`, () =>
+      restoreSurvivor(format, stored, id),
+    )
+  }
+
+  withTar(`${release}: RawNodes start from their logs, and commit`, () => {
+    const { logs, applied } = recordOf<StoredRawNodes>(format, 'raw-nodes')
+    const expected = [...applied, 'first start', 'second start']
+    for (const command of expected.slice(-2)) {
+      const members = new RawNodes(core, logs)
+      members.commit(0, command)
+      members.runUntil(() => members.states.every((state) => state.includes(command)))
+      assert.equal(members.states, new Array(3).fill(expected.slice(0, expected.indexOf(command) + 1)))
+    }
+  })
+}
+
+test.run()

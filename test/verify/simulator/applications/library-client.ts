@@ -1,0 +1,114 @@
+import type { Client } from '../../../../src/client/client.ts'
+import { connectOn } from '../../../../src/client/connect.ts'
+import type { Platform } from '../../../../src/client/platform.ts'
+import type { Socket } from '../../../../src/client/socket.ts'
+import {
+  ClientMessageType,
+  decodeFromClient,
+  decodeFromServer,
+  ResponseOutcome,
+} from '../../../../src/consensus/codec/client.ts'
+import { ResultReader, Status } from '../../../../src/consensus/execution/results.ts'
+import { EpaxosError, ErrorCode } from '../../../../src/core/base/errors.ts'
+import { urlOf } from '../../../support/clusters/members.ts'
+import type { JsonStore } from '../workloads/workload-json.ts'
+import type { Host } from './host.ts'
+import { runtimeOf } from './runtime.ts'
+import { streamCounter } from './stream-events.ts'
+
+/** The shipped client library on a simulated host, with a tap on its sockets. */
+export class LibraryClient {
+  readonly host: Host
+  /** The client; it is set by {@link connect}. */
+  db!: Client<JsonStore>
+  readonly hasSession: boolean
+  /** How often a request of this client was lost with its connection, or had an unknown outcome. */
+  lostResponses = 0
+
+  private constructor(host: Host, hasSession: boolean) {
+    this.host = host
+    this.hasSession = hasSession
+  }
+
+  /** Resolves with null if no member accepts the client now. */
+  static async connect(host: Host, session: boolean): Promise<LibraryClient | null> {
+    const { world, random, process } = host
+    const client = new LibraryClient(host, session)
+    const platform: Platform = {
+      ...runtimeOf(process, random),
+      randomBytes: (count) => Uint8Array.from({ length: count }, () => random.below(256)),
+      openSocket: async (url) => client.#open(url),
+    }
+    const urls = world.members.map(({ address }) => urlOf(address))
+    urls.push(...urls.splice(0, random.below(urls.length)))
+    try {
+      client.db = await connectOn(platform, urls, {
+        session,
+        requestTimeoutMs: Math.ceil(4 * world.options.requestTimeoutMs),
+      })
+      return client
+    } catch (error) {
+      if (error instanceof EpaxosError && error.code !== ErrorCode.configuration) return null
+      throw error
+    }
+  }
+
+  #open(url: string): Socket {
+    const { world, process, name } = this.host
+    const replica = world.replicas.findLast(({ address, up }) => up && urlOf(address) === url)
+    const dialled = this.host.dial(replica)
+    world.happened('connects', name, url)
+    const outstanding = new Set<number>()
+    let isOpen = true
+    const close = () => {
+      if (!isOpen) return
+      isOpen = false
+      this.lostResponses += outstanding.size
+      if (outstanding.size > 0) world.counters.add('library connections lost with requests in flight')
+      if (outstanding.size > 1 && this.hasSession) world.counters.add(streamCounter('library', 'failover'))
+      end?.close()
+      process.soon(() => socket.onclose?.())
+    }
+    const data = (bytes: Uint8Array) => {
+      if (!isOpen) return
+      this.#tap(bytes, outstanding)
+      socket.onmessage?.({ data: bytes })
+    }
+    const end = dialled?.wire.client({ data, end: close, reset: close })
+    const socket: Socket = {
+      binaryType: 'nodebuffer',
+      bufferedAmount: 0,
+      send(bytes) {
+        decodeFromClient(bytes, (message) => {
+          if (message.type === ClientMessageType.request && message.consistency === 'log') outstanding.add(message.id)
+        })
+        end?.send(bytes)
+      },
+      close,
+      onmessage: null,
+      onopen: null,
+      onclose: null,
+      onerror: null,
+    }
+    if (dialled === null) close()
+    else dialled.servers.acceptLibrary(dialled.wire)
+    return socket
+  }
+
+  /** Looks at the responses to requests that go through the log. */
+  #tap(frame: Uint8Array, outstanding: Set<number>): void {
+    const { world, name } = this.host
+    decodeFromServer(frame, (message) => {
+      if (message.type !== ClientMessageType.response || !outstanding.delete(message.id)) return
+      const { outcome, code, results } = message
+      world.happened('response', name, message.id, code)
+      if (outcome === ResponseOutcome.done) {
+        const reader = new ResultReader(results)
+        while (reader.next()) {
+          if (reader.status === Status.kept) world.counters.add('library results replayed from a session')
+        }
+      } else if (outcome === ResponseOutcome.refused) world.counters.add(`library requests refused: ${code}`)
+      else this.lostResponses++
+    })
+  }
+}

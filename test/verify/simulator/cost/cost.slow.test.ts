@@ -1,0 +1,58 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { ALWAYS_FAIL } from '../../../../bench/meter/cases.ts'
+import { freshSeed } from '../../../support/random.ts'
+import { withSites } from '../../../support/sites/sites.ts'
+import { Failure } from '../applications/redis-client.ts'
+import { BY_DESIGN, CALLS, SETUP } from './calls.ts'
+import { CLIENT_KINDS } from './clients.ts'
+import { checkCost, MAX_ROUND_TRIPS } from './cost.ts'
+
+const test = suite('the cost of pipelines')
+
+test('only the first call of a script writes its text to the journal', () =>
+  withSites(async ({ sites: [site] }) => {
+    const connection = site.redis()
+    const call = () => site.cost(() => connection.pipeline([['eval', `return 1 --${'.'.repeat(5000)}`, '1', 'k']]))
+    assert.ok((await call()).journalBytes > 5000)
+    assert.ok((await call()).journalBytes < 1000)
+  }))
+
+for (const kind of CLIENT_KINDS) {
+  // Only the Redis port has paths for particular commands, so a sample is enough for the other clients.
+  const count = kind === 'Redis' ? undefined : 16
+  test(`${kind} client: random pipelines stay within their bounds`, () => checkCost(freshSeed(), kind, count))
+}
+
+test('every command has a call that succeeds, and those that may cost more do', () =>
+  withSites(async ({ sites: [site] }) => {
+    const connection = site.redis()
+    const failing: string[] = []
+    const costly: string[] = []
+    await connection.pipeline(SETUP)
+    for (const [name, calls] of CALLS) {
+      const commands = calls.flatMap(({ commands }) => commands)
+      const { result, roundTrips } = await site.cost(() => connection.pipeline([...SETUP, ...commands, ['incr', 'n']]))
+      const own = result.slice(SETUP.length).filter((_, at) => commands[at]?.[0] === name.split('|')[0])
+      if (own.every((reply) => reply instanceof Failure)) failing.push(name)
+      if (roundTrips > MAX_ROUND_TRIPS) costly.push(name)
+      if (name === 'script|flush') await connection.pipeline(SETUP)
+    }
+    // These have no reply but an error, as has `CLUSTER` without `--redis-shards`.
+    const cluster = ['slots', 'shards', 'nodes', 'info', 'keyslot'].map((name) => `cluster|${name}`)
+    assert.equal(failing, [...ALWAYS_FAIL, 'script|kill', 'monitor', 'shutdown', ...cluster])
+    assert.equal(costly.sort(), [...BY_DESIGN.keys()].sort())
+  }))
+
+test('the docs list the commands that cost more', () => {
+  const page = readFileSync(join(import.meta.dirname, '../../../../docs/redis-differences.md'), 'utf8')
+  const [table = ''] = /^\| Commands that run alone.*?\n\n/ms.exec(page) ?? []
+  const isListed = (name: string) =>
+    [name.replace('|', ' '), name.replace(/\|.*/, '')].some((text) => table.includes(`\`${text.toUpperCase()}\``))
+  const listed = [...CALLS.keys()].filter((name) => isListed(name) && !name.endsWith('|help'))
+  assert.equal(listed.sort(), [...BY_DESIGN.keys()].sort())
+})
+
+test.run()
