@@ -8,7 +8,7 @@ import { RESULT_COST_BYTES, type Session } from '../../../src/consensus/executio
 import { SessionRegistry } from '../../../src/consensus/execution/sessions.ts'
 import type { SessionLimits } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/time/sweeper.ts'
-import { WriteLimits } from '../../../src/consensus/node/clients/writes/groups/write-limits.ts'
+import { WriteLimits } from '../../../src/consensus/node/limits/write-limits.ts'
 import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { partsOf, restore, snapshotOf } from '../../support/machines/sessions.ts'

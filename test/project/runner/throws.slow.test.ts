@@ -66,7 +66,7 @@ test('another error fails, and so does none; the failure says what was thrown', 
 
 test("the linter refuses uvu's comparison, which accepts any error", () =>
   withFolder(async (folder) => {
-    const biome = fileURLToPath(new URL('../../node_modules/@biomejs/biome/bin/biome', import.meta.url))
+    const biome = fileURLToPath(new URL('../../../node_modules/@biomejs/biome/bin/biome', import.meta.url))
     mkdirSync(join(folder, 'test'))
     for (const path of ['biome.json', 'scripts/uvu-throws.grit']) cpSync(path, join(folder, path))
     const lint = (text: string) => {

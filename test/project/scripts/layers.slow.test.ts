@@ -9,7 +9,7 @@ import { withFolder } from '../../support/cli.ts'
 const test = suite('the check of layers and import cycles')
 
 const LAYERS = [fileURLToPath(new URL('../../../scripts/layers.mjs', import.meta.url)), '.']
-const BIOME = [fileURLToPath(new URL('../../node_modules/@biomejs/biome/bin/biome', import.meta.url)), 'lint', 'src']
+const BIOME = [fileURLToPath(new URL('../../../node_modules/@biomejs/biome/bin/biome', import.meta.url)), 'lint', 'src']
 
 /** Checks a tree that has these files with a program. */
 async function check(

@@ -2,7 +2,7 @@ import type { Mutant } from '../mutant.ts'
 
 const TWO_BINARIES = { by: 'simulator', variant: 'two binaries' } as const
 
-const LIST_MACHINE = '../test/simulator/workloads/list-machine.ts'
+const LIST_MACHINE = '../test/verify/simulator/workloads/list-machine.ts'
 
 /** Makes the simulator's state machine use its binary's version, instead of the cluster version, in one place. */
 function followsBinary(name: string, from: string): Mutant {

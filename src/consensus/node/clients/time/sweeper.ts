@@ -13,7 +13,7 @@ import {
   type SessionUsage,
 } from '../../../execution/sweep.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import type { WriteLimits } from '../writes/groups/write-limits.ts'
+import type { WriteLimits } from '../../limits/write-limits.ts'
 import type { Proposals } from '../writes/proposals.ts'
 
 export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {

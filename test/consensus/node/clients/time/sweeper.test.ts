@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert'
 import type { SessionRegistry } from '../../../../../src/consensus/execution/sessions.ts'
 import { SESSION_LIMITS, type SessionKind } from '../../../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../../../src/consensus/node/clients/time/sweeper.ts'
-import { WriteLimits } from '../../../../../src/consensus/node/clients/writes/groups/write-limits.ts'
+import { WriteLimits } from '../../../../../src/consensus/node/limits/write-limits.ts'
 import { suite } from '../../../../support/suite.ts'
 
 const test = suite('sweeps of the sessions')

@@ -13,8 +13,8 @@ import {
   type Respond,
   whenSettled,
 } from '../../../../../src/consensus/node/base/requests.ts'
-import { WriteLimits } from '../../../../../src/consensus/node/clients/writes/groups/write-limits.ts'
 import { Proposals } from '../../../../../src/consensus/node/clients/writes/proposals.ts'
+import { WriteLimits } from '../../../../../src/consensus/node/limits/write-limits.ts'
 import { fromLatin1 } from '../../../../../src/core/base/bytes.ts'
 import { hashed, hashKey } from '../../../../../src/core/engine/footprint.ts'
 import { Instance } from '../../../../../src/core/protocol/instance.ts'

@@ -1,6 +1,6 @@
 import type { Clock } from '../../base/clock.ts'
 import type { Overrun } from '../../execution/allowance.ts'
-import type { Logger } from './logger.ts'
+import type { Logger } from '../base/logger.ts'
 
 /** The time in which a replica earns the full credit, and for which a long pause closes it. */
 const REFILL_MS = 5 * 60_000

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { Throttle } from '../../../../src/consensus/node/clients/writes/groups/write-limits.ts'
+import { Throttle } from '../../../../src/consensus/node/limits/throttle.ts'
 import { suite } from '../../../support/suite.ts'
 
 const test = suite('Throttle')

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
-import { WorkCredit } from '../../../../src/consensus/node/base/work-credit.ts'
+import { WorkCredit } from '../../../../src/consensus/node/limits/work-credit.ts'
 import { testCluster } from '../../../../src/testing/index.ts'
 import { type Site, type Sites, type SitesOptions, withSites } from '../../../support/sites/sites.ts'
 import { LaboriousStore, working } from '../../../support/store/laborious-store.ts'

@@ -1,0 +1,109 @@
+import type { Engine } from '../../../core/engine/engine.ts'
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
+import type { ClusterShares } from '../base/shares.ts'
+import type { TurnPart } from '../base/turn-part.ts'
+import { Throttle } from './throttle.ts'
+import type { WriteLimits } from './write-limits.ts'
+
+/** The memory of an instance that has not executed, without its batch and its keys. */
+const OPEN_INSTANCE_BYTES = 512
+
+/** With a member down, the epoch rolls over from this fraction of the memory, so that no client has to wait. */
+const ROLLOVER = 3 / 4
+
+/** Members that keep up let the backlog be truncated within a few heartbeats. */
+const TRUNCATION_MS = 400
+
+/** While no rollover is possible, the memory is exceeded by this fraction in a minute, and then ever more slowly. */
+const STEP = 1 / 8
+
+const CHECK_MS = 5
+
+export interface BacklogMemoryOptions {
+  readonly core: Pick<CoreStatus, 'backlog' | 'lags'>
+  readonly engine: Pick<Engine, 'bytes'>
+  readonly shares: Pick<ClusterShares, 'backlogBytes'>
+  /** False if the operator has disabled the limit of the backlog. */
+  readonly isLimited: boolean
+  /** The time after which a group that has not been proposed is refused. */
+  readonly queueTimeoutMs: number
+  readonly checkpointer: { hasten(): void } | null
+  readonly limits: Pick<WriteLimits, 'maxWriteBytes'>
+}
+
+/**
+ * Keeps the part of the backlog that is in memory within its share (protocol.md §11). Above it, no batch of clients is
+ * proposed until instances are truncated. If that takes long, a member is down or lags, and the epoch rolls over. While
+ * a state transfer postpones the rollover, writes are throttled.
+ */
+export class BacklogMemory implements TurnPart {
+  /** The memory of the backlog at the member that needs the most for it, as of the last check. */
+  bytes = 0
+  /** Whether the batches of clients must wait. */
+  isPaused = false
+  readonly #options: BacklogMemoryOptions
+  readonly #throttle: Throttle
+  /** The smallest lag of each lagging member since it was last down, by row. */
+  #minLags = new Map<number, number>()
+  #isAnyDown = false
+  #maxWriteBytes = Number.POSITIVE_INFINITY
+  #checkMs = 0
+  /** When writes were last not throttled. */
+  #freeMs = 0
+
+  constructor(options: BacklogMemoryOptions) {
+    this.#options = options
+    this.#throttle = new Throttle({
+      get limitBytes() {
+        return STEP * options.shares.backlogBytes
+      },
+      freeLimits: 1 / STEP,
+      graceMs: TRUNCATION_MS,
+      backlogBytes: () => this.bytes,
+      accept: (maxBytes) => {
+        this.#maxWriteBytes = maxBytes
+      },
+    })
+  }
+
+  /** Whether only a rollover can free the memory in time. */
+  get needsRollover(): boolean {
+    const { shares, isLimited } = this.#options
+    return this.#isThrottled || (isLimited && this.#isAnyDown && this.bytes > ROLLOVER * shares.backlogBytes)
+  }
+
+  get #isThrottled(): boolean {
+    return this.#maxWriteBytes < Number.POSITIVE_INFINITY
+  }
+
+  turned(nowMs: number): void {
+    if (nowMs < this.#checkMs) return
+    this.#checkMs = nowMs + CHECK_MS
+    const { core, engine, shares, isLimited, queueTimeoutMs, checkpointer, limits } = this.#options
+    this.bytes = engine.bytes + core.backlog.bytes + OPEN_INSTANCE_BYTES * this.#openInstances()
+    if (!isLimited) return
+    this.#throttle.turned(nowMs)
+    if (!this.#isThrottled) this.#freeMs = nowMs
+    // The groups that were queued before would use up at once what the throttle allows in a long time.
+    const maxBytes = this.#isThrottled && nowMs - this.#freeMs <= queueTimeoutMs ? 0 : this.#maxWriteBytes
+    limits.maxWriteBytes.memory = maxBytes
+    this.isPaused = this.#isThrottled ? maxBytes === 0 : this.bytes > shares.backlogBytes
+    // The rollover may be waiting for a checkpoint in progress.
+    if (this.needsRollover) checkpointer?.hasten()
+  }
+
+  /** Estimates the most instances that a member has received and not executed: by how many its lag has grown. */
+  #openInstances(): number {
+    const { lags } = this.#options.core
+    const minLags = new Map<number, number>()
+    let most = 0
+    for (const { peer, isUp, instances } of lags) {
+      const minLag = isUp ? Math.min(instances, this.#minLags.get(peer) ?? instances) : instances
+      minLags.set(peer, minLag)
+      most = Math.max(most, instances - minLag)
+    }
+    this.#minLags = minLags
+    this.#isAnyDown = lags.some(({ isUp }) => !isUp)
+    return most
+  }
+}
