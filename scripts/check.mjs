@@ -38,6 +38,11 @@ const checks = [
     args: ['--import', './scripts/typescript.mjs', 'scripts/errors-page.mjs', '--check'],
   },
   {
+    name: 'docs/reference is up to date',
+    command: process.execPath,
+    args: ['--import', './scripts/typescript.mjs', 'scripts/reference-pages/main.ts', '--check'],
+  },
+  {
     name: 'the playground page is up to date',
     command: process.execPath,
     args: ['--import', './scripts/typescript.mjs', 'scripts/playground/how-it-works.mjs', '--check'],

@@ -8,8 +8,8 @@ import { dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 const MAX = 120
-/** Generated; each row of its tables is one line. */
-const TABLES = 'docs/errors.md'
+/** Generated; each row of their tables is one line. */
+const TABLES = /^docs\/(errors\.md$|reference\/)/
 /** Generated benchmark results; the length of their rows depends on the figures. */
 const RESULTS = /^<!-- results -->$.*?^<!-- end of results -->$/gms
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
@@ -34,5 +34,5 @@ if (found > 0) process.exitCode = 1
 function tracked() {
   const paths = execFileSync('git', ['ls-files', '-z'], { cwd: root, encoding: 'utf8' }).split('\0')
   const isSource = (path) => /\.(ts|mjs|md|fbs|sh|py|model|proof)$|^\.ci\/[\w-]+$/.test(path)
-  return paths.filter((path) => isSource(path) && !path.includes('/generated/') && path !== TABLES)
+  return paths.filter((path) => isSource(path) && !path.includes('/generated/') && !TABLES.test(path))
 }

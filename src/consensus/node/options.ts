@@ -77,6 +77,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
    * is for new directories only: an existing one keeps its journal, and the replica warns if that is not the named one.
    */
   readonly journal?: JournalKind
+  /** What computes dependencies and the execution order: `wasm` (default), or `reference`, the slower TypeScript. */
   readonly engine?: EngineKind
   /**
    * The server of the peer port: `uws` (uWebSockets.js) or `node` (`node:http`). Default: `uws` if it is installed.
@@ -160,6 +161,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   readonly ordered?: boolean
   /** The URL at which clients reach this replica. It is advertised to clients and peers. By default there is none. */
   readonly advertise?: string
+  /** Receives the log of the replica. By default there is none. */
   readonly logger?: Logger
   /**
    * Called once if the replica stops because of an error: storage failed, the peers refused it, the state machine

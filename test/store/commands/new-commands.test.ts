@@ -10,18 +10,12 @@ const NAMES = DEFINITIONS.filter(({ since, flags }) => since > OLDEST_MEMBER_FOR
   ({ name }) => name,
 )
 
-const inPage = (name: string) => `\`${name.replace('|', ' ').toUpperCase()}\\b`
-const inTest = (name: string) => `(^  |')${name.replace('|', "[ ',]+")}[ ':]`
+const patternOf = (name: string) => `(^  |')${name.replace('|', "[ ',]+")}[ ':]`
 
-/** The files that cannot derive a command from the command table, and the pattern of its name in each. */
-const FILES = {
-  'docs/changes.md': inPage,
-  'docs/redis.md': inPage,
-  'test/server/redis/compatibility/random-commands.ts': inTest,
-  'test/system/upgrade/features.ts': inTest,
-}
+/** The files that cannot derive a command from the command table. */
+const FILES = ['test/server/redis/compatibility/random-commands.ts', 'test/system/upgrade/features.ts']
 
-for (const [file, patternOf] of Object.entries(FILES)) {
+for (const file of FILES) {
   test(`${file} has each of them`, () => {
     const text = readFileSync(new URL(`../../../${file}`, import.meta.url), 'utf8')
     const missing = NAMES.filter((name) => !new RegExp(patternOf(name), 'm').test(text))

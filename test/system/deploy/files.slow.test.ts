@@ -243,15 +243,6 @@ requiring(test, 'promtool')('Prometheus accepts its configuration and every quer
   }),
 )
 
-test('docs/monitoring.md explains every metric that has an alert', () => {
-  const page = readFileSync(new URL('../../../docs/monitoring.md', import.meta.url), 'utf8')
-  const names = textOf('alerts.yaml').match(/epaxos_\w+/g) as string[]
-  assert.equal(
-    names.filter((name) => !page.includes(`\`${name}`)),
-    [],
-  )
-})
-
 test('the chart and the binary name the version of the package', () => {
   const root = new URL('../../../', import.meta.url)
   const { version } = JSON.parse(readFileSync(new URL('package.json', root), 'utf8')) as { version: string }

@@ -18,7 +18,7 @@ export interface Call {
 
 /**
  * The commands that a Redis connection does not overlap with others, and the round trips that each call may add. One is
- * for the earlier commands, and the rest are its own. The list in docs/redis-differences.md must be the same.
+ * for the earlier commands, and the rest are its own. docs/reference/redis-commands.md marks these commands.
  */
 export const BY_DESIGN: ReadonlyMap<string, number> = new Map(
   Object.entries({

@@ -1,5 +1,3 @@
-import { readFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { ALWAYS_FAIL } from '../../../../bench/meter/cases.ts'
@@ -45,14 +43,5 @@ test('every command has a call that succeeds, and those that may cost more do', 
     assert.equal(failing, [...ALWAYS_FAIL, 'script|kill', 'monitor', 'shutdown', ...cluster])
     assert.equal(costly.sort(), [...BY_DESIGN.keys()].sort())
   }))
-
-test('the docs list the commands that cost more', () => {
-  const page = readFileSync(join(import.meta.dirname, '../../../../docs/redis-differences.md'), 'utf8')
-  const [table = ''] = /^\| Commands that run alone.*?\n\n/ms.exec(page) ?? []
-  const isListed = (name: string) =>
-    [name.replace('|', ' '), name.replace(/\|.*/, '')].some((text) => table.includes(`\`${text.toUpperCase()}\``))
-  const listed = [...CALLS.keys()].filter((name) => isListed(name) && !name.endsWith('|help'))
-  assert.equal(listed.sort(), [...BY_DESIGN.keys()].sort())
-})
 
 test.run()
