@@ -33,6 +33,21 @@ withShell('follows a page whose commands and programs do what it shows', () =>
   ),
 )
 
+const LINK = 'Start a [local cluster](deploy.md#local-cluster).\n'
+
+withShell('starts the local cluster where a page links to it', () =>
+  follow(
+    page(['sh', 'test ! -e data']) +
+      LINK +
+      page(['sh', 'kill -0 PID0 PID1 PID2\nepaxos put a b\nepaxos get a --url http://127.0.0.1:7003'], ['text', 'b']),
+  ),
+)
+
+withShell('starts no cluster for a page without that link, or with a cluster of its own', async () => {
+  await follow(page(['sh', 'test ! -e data']))
+  await follow(LINK + page(['sh', 'test ! -e data'], ['sh cluster', 'echo own'], ['text', 'own']))
+})
+
 const BROKEN = [
   [
     'output that differs',

@@ -1,3 +1,17 @@
+/**
+ * Follows a page as its reader would: from top to bottom, in one shell, in a directory that resembles a clone.
+ *
+ * - A page that links to `deploy.md#local-cluster` does not start that cluster itself. `epaxos cluster` is started
+ *   before the first commands below the link, with its data in `data/`, unless the page has a block `sh cluster`. In
+ *   later commands, `PID0`, `PID1` and `PID2` stand for the process IDs of its replicas.
+ * - A block `sh` is run; a command that may fail needs `|| …`. `sh NAME` is another terminal, whose last command may
+ *   keep running until the next block with this name presses Ctrl-C.
+ * - A block `text` is the output of the block before it (see `isShown`). Words after `text` capture output for later
+ *   commands, as in `text PID`. With `text numbers`, every number may differ.
+ * - A block `js` or `ts` is run, or saved under the name that follows. A block `LANGUAGE recipe …` is left out.
+ * - The ports 7000 to 7009, 7100 to 7109, 7200 to 7209 and 6400 to 6409, the machines 10.0.0.1 to 10.0.0.9, `/var/lib`
+ *   and `/etc` have stand-ins.
+ */
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
@@ -35,6 +49,20 @@ const LOGGED = /^\{"level":.*\}\n/gm
 /** Blocks that are not run here; `first-change.slow.test.ts` applies a diff. */
 const PASSIVE = ['', 'text', 'json', 'dockerfile', 'diff', 'mermaid']
 
+/** The link by which a page tells its reader to start the local cluster. */
+const LOCAL_CLUSTER_LINK = 'deploy.md#local-cluster)'
+
+/** The terminal in which the local cluster runs. */
+const CLUSTER = 'cluster'
+
+const CLUSTER_OUTPUT = `…
+replica 0  pid PID0  …
+replica 1  pid PID1  …
+replica 2  pid PID2  …
+…
+ready: http://127.0.0.1:7001 http://127.0.0.1:7002 http://127.0.0.1:7003
+`
+
 /**
  * Follows a document in its own directory, which resembles a clone after `npm ci`.
  *
@@ -45,6 +73,7 @@ export async function follow(markdown: string): Promise<void> {
   const blocks = blocksOf(markdown).filter(({ words }) => words[0] !== 'recipe')
   // Ports stay reserved until the process exits, so a page that runs nothing takes none.
   if (blocks.every(({ language }) => PASSIVE.includes(language))) return
+  addLocalCluster(blocks, markdown)
   const reader = new Reader(await reservePortRange(40))
   try {
     for (const [i, block] of blocks.entries()) {
@@ -56,6 +85,19 @@ export async function follow(markdown: string): Promise<void> {
   } finally {
     await reader.leave()
   }
+}
+
+/** Inserts the blocks that start the local cluster, if the page links to it and does not start it itself. */
+function addLocalCluster(blocks: Block[], markdown: string): void {
+  const line = markdown.split('\n').findIndex((text) => text.includes(LOCAL_CLUSTER_LINK)) + 1
+  const first = blocks.findIndex((block) => block.line > line && !PASSIVE.includes(block.language))
+  if (line === 0 || first === -1 || blocks.some(({ words }) => words[0] === CLUSTER)) return
+  blocks.splice(
+    first,
+    0,
+    { language: 'sh', words: [CLUSTER], text: 'epaxos cluster\n', line },
+    { language: 'text', words: ['PID0', 'PID1', 'PID2'], text: CLUSTER_OUTPUT, line },
+  )
 }
 
 class Reader {
