@@ -1,7 +1,7 @@
 /**
  * Latency under conflicts across regions, as a multiple of an ideal leader's. The replicas run in virtual time, so the
  * figures do not depend on the machine. `CASES=REGEXP` selects cases by their label, and `SEED=N` draws other requests.
- * `CHART=1` redraws the chart of docs/performance.md from the selected cases.
+ * `CHART=1` redraws the chart of docs/benchmarks.md from the selected cases.
  */
 
 import { writeFileSync } from 'node:fs'

@@ -3,11 +3,24 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { HEADLINE, type PartResult, ROOT, type Row } from '../harness/result.ts'
 import { CHART_STYLE } from './chart.ts'
-import { comparisonsOf, etcdWins, MARGIN, numberText, rowOf, summaryOf, where } from './comparisons.ts'
+import { type Comparison, comparisonsOf, etcdWins, MARGIN, numberText, rowOf, summaryOf, where } from './comparisons.ts'
 import { drawRegions } from './regions-chart.ts'
 import { sectionOf } from './sections.ts'
 
 const LINE = 120
+
+/** The published columns of the tables that have Redis beside epaxos, and their names. */
+const SET_FIGURES = {
+  commandsPerSecond: 'per second',
+  p50Ms: 'median, ms',
+  p99Ms: 'p99, ms',
+  cpuMicrosPerCommand: 'µs of CPU time each, on all three servers',
+}
+const JOB_FIGURES = {
+  addedPerSecond: 'added per second',
+  completedPerSecond: 'completed per second, by one worker',
+  cpuMicrosPerJob: 'µs of CPU time per job, on all three servers',
+}
 
 /**
  * Returns the contents that each file with figures must have, by its path in the repository.
@@ -23,21 +36,23 @@ export function documentsOf(results: readonly PartResult[]): Map<string, string>
     return result
   }
   const headline = HEADLINE.map(resultOf)
-  const comparisons = headline.flatMap(comparisonsOf)
-  const summary = table(headline.flatMap(summaryOf).map(rowOf))
+  const { machine } = resultOf('regions')
   const origin = originOf(resultOf('regions'))
-  const source = (docs: string) =>
-    wrapped(`${origin} [Performance](${docs}performance.md#results) has all figures and their workloads.`)
   const blocks = {
-    'README.md': [summary, source('docs/')],
-    'bench/README.md': [summary, source('../docs/')],
-    'docs/performance.md': [wrapped(origin), ...headline.flatMap(detailsOf)],
-    'docs/compare.md': [
-      `In these benchmarks, etcd had fewer failures, or was better by a factor above ${MARGIN} at one site or more:`,
-      table(comparisons.filter(etcdWins).map(rowOf)),
-      source(''),
+    'README.md': [
+      table(headline.flatMap(summaryOf).map(rowOf)),
+      wrapped(
+        `${origin} Servers and clients shared ${machine.cores} cores of ${machine.cpu}. ` +
+          '[Benchmarks](docs/benchmarks.md) has all figures, with their workloads and commands.',
+      ),
     ],
-    'docs/redis.md': [redisTable(resultOf('loopback')), jobsTable(resultOf('jobs')), wrapped(origin)],
+    'docs/benchmarks.md': [
+      wrapped(
+        `${origin} The other system's figure is **bold** where it had fewer failures, or was better by a factor ` +
+          `above ${MARGIN} at any site or member.`,
+      ),
+      ...headline.flatMap(detailsOf),
+    ],
   }
   const drawing = drawRegions(resultOf('regions').tables, `Emulated links, commit ${commits[0]}`)
   const chart = drawing.replace('>', ` width="750"><style>${CHART_STYLE}</style>`)
@@ -50,58 +65,65 @@ export function documentsOf(results: readonly PartResult[]): Map<string, string>
     documents.set(path, page.slice(0, from + begin.length) + text + page.slice(to))
   }
   for (const [path, parts] of Object.entries(blocks)) fill(path, 'results', `\n\n${parts.join('\n\n')}\n\n`)
-  const cpu = jobFigures(resultOf('jobs'), 'cpuMicrosPerJob')
-  const rate = jobFigures(resultOf('jobs'), 'completedPerSecond')
+  const { jobs = [] } = resultOf('jobs').tables
+  const cpu = besideRedis(jobs, 'cpuMicrosPerJob')
+  const rate = besideRedis(jobs, 'completedPerSecond')
   fill('README.md', 'job CPU', `${numberText(cpu.ours / cpu.theirs)}×`)
   fill('README.md', 'job rate', `${numberText(rate.theirs / rate.ours)}×`)
   return documents
 }
 
-function originOf({ startedAt, machine, versions }: PartResult): string {
-  return (
-    `Measured on ${startedAt.slice(0, 10)} at commit ${versions.commit}, with Node ${versions.node} and etcd ` +
-    `${versions.etcd}. All servers and clients shared ${machine.cores} cores of ${machine.cpu}.`
-  )
+function originOf({ startedAt, versions: { commit, node, etcd } }: PartResult): string {
+  return `Measured on ${startedAt.slice(0, 10)} at commit ${commit}, with Node ${node} and etcd ${etcd}.`
 }
 
 function detailsOf(result: PartResult): string[] {
-  const notes = result.notes.map((note) => wrapped(`- ${note}`, '  '))
-  const figures = result.part === 'jobs' ? jobsTable(result) : table(comparisonsOf(result).map(rowOf))
-  return [`### ${sectionOf(result).title}`, figures, notes.join('\n')]
+  const { cores, cpu, memoryGiB, system } = result.machine
+  const tables = [comparisonsOf(result).map(etcdRow), setRows(result), jobRows(result)]
+  return [
+    `### ${sectionOf(result).title}`,
+    wrapped(`\`${result.command}\`, on ${cores} cores of ${cpu} with ${memoryGiB} GiB, under ${system}:`),
+    ...tables.filter((rows) => rows.length > 0).map(table),
+    result.notes.map((note) => wrapped(`- ${note}`, '  ')).join('\n'),
+  ]
 }
 
-function redisTable({ tables: { sets = [] } }: PartResult): string {
-  return table(
-    where(sets, { system: 'epaxos' }).map(({ clients, pipeline = null }) => {
-      const rate = (system: string) => numberText(Number(where(sets, { system, pipeline })[0]?.commandsPerSecond))
-      const load = `${clients} clients, ${pipeline === 1 ? 'no pipelining' : `pipelines of ${pipeline}`}`
-      return { '`SET`s of 8 bytes per second': load, epaxos: rate('epaxos'), 'Redis with `WAIT 1`': rate('redis') }
-    }),
-  )
+function etcdRow(comparison: Comparison): Row {
+  const row = rowOf(comparison)
+  return etcdWins(comparison) ? { ...row, etcd: `**${row.etcd}**` } : row
 }
 
-function jobsTable(result: PartResult): string {
-  const names = {
-    addedPerSecond: 'added per second',
-    completedPerSecond: 'completed per second, by one worker',
-    cpuMicrosPerJob: 'µs of CPU time per job, on all three servers',
-  }
-  return table(
-    Object.entries(names).map(([column, name]) => {
-      const { ours, theirs } = jobFigures(result, column)
-      return { 'BullMQ jobs': name, epaxos: numberText(ours), 'Redis without `WAIT`': numberText(theirs) }
-    }),
-  )
+function setRows({ tables: { sets = [] } }: PartResult): Row[] {
+  return where(sets, { system: 'epaxos' }).flatMap(({ clients, pipeline = null }) => {
+    const load = `${clients} clients, ${pipeline === 1 ? 'no pipelining' : `pipelines of ${pipeline}`}`
+    return Object.entries(SET_FIGURES).map(([column, name]) => {
+      const [epaxos, redis] = redisCells(where(sets, { pipeline }), column)
+      return { 'synced `SET`s of 8 bytes': `${load}: ${name}`, epaxos, 'Redis with two replicas and `WAIT 1`': redis }
+    })
+  })
 }
 
-function jobFigures({ tables: { jobs = [] } }: PartResult, column: string): { ours: number; theirs: number } {
-  const figureOf = (system: string) => Number(where(jobs, { system })[0]?.[column])
+function jobRows({ tables: { jobs } }: PartResult): Row[] {
+  if (jobs === undefined) return []
+  return Object.entries(JOB_FIGURES).map(([column, name]) => {
+    const [epaxos, redis] = redisCells(jobs, column)
+    return { 'BullMQ jobs': name, epaxos, 'Redis without `WAIT`': redis }
+  })
+}
+
+function redisCells(rows: readonly Row[], column: string): [epaxos: string, redis: string] {
+  const { ours, theirs } = besideRedis(rows, column)
+  const lead = column.endsWith('PerSecond') ? theirs / ours : ours / theirs
+  return [numberText(ours), lead > MARGIN ? `**${numberText(theirs)}**` : numberText(theirs)]
+}
+
+function besideRedis(rows: readonly Row[], column: string): { ours: number; theirs: number } {
+  const figureOf = (system: string) => Number(where(rows, { system })[0]?.[column])
   return { ours: figureOf('epaxos'), theirs: figureOf('redis') }
 }
 
 function table(rows: readonly Row[]): string {
-  if (rows[0] === undefined) return 'None.'
-  const columns = Object.keys(rows[0])
+  const columns = Object.keys(rows[0] ?? {})
   const lines = [columns, columns.map(() => '---'), ...rows.map((row) => Object.values(row))]
   return lines.map((cells) => `| ${cells.join(' | ')} |`).join('\n')
 }

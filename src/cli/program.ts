@@ -78,7 +78,6 @@ const AFTER_HELP = `
 Run \`epaxos COMMAND --help\` for details of a command.
 
 Documentation, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
-  README.md           index of all documents
   command-line.md     keys, the prompt, and commands under a lock
   start.md            a three-machine cluster, step by step
   deploy.md           systemd, containers, proxies, Prometheus and Grafana

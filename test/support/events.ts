@@ -6,7 +6,7 @@ export type TestEvent =
   | { readonly kind: 'threw'; readonly title: string; readonly message: string; readonly syscall?: string }
   | { readonly kind: 'skipped'; readonly title: string; readonly missing: readonly string[] }
   | { readonly kind: 'volume'; readonly name: string; readonly count: number }
-  /** A failure that docs/trust.md lists. If there is no other, the runner exits with `KNOWN_FAILURE`. */
+  /** A failure that docs/guarantees.md lists. If there is no other, the runner exits with `KNOWN_FAILURE`. */
   | { readonly kind: 'known'; readonly text: string }
   | FileResult
 

@@ -52,6 +52,19 @@ test('the README takes the price of a job from the results', () => {
   assert.match(documentsOf(changed).get('README.md') as string, /job CPU -->70×<.*job rate -->30×</s)
 })
 
+test('the page marks each loss to etcd or Redis, and no win', () => {
+  const row = (system: string, figure: number) => ({ system, addedPerSecond: figure, cpuMicrosPerJob: figure })
+  const jobs = [row('epaxos', 10), row('redis', 20)]
+  const changed = results.map((result) => (result.part === 'jobs' ? { ...result, tables: { jobs } } : result))
+  const page = documentsOf(changed).get('docs/benchmarks.md') as string
+  assert.match(page, '| added per second | 10 | **20** |')
+  assert.match(page, 'per job, on all three servers | 10 | 20 |')
+  for (const comparison of results.flatMap(comparisonsOf)) {
+    const { workload, epaxos, etcd } = rowOf(comparison)
+    assert.match(page, `| ${workload} | ${epaxos} | ${etcdWins(comparison) ? `**${etcd}**` : etcd} |`)
+  }
+})
+
 test('the report begins with a summary', () => {
   assert.is(/<section id="(\w+)">/.exec(reportPage(results))?.[1], 'summary')
 })

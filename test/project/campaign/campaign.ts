@@ -2,7 +2,7 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 
-/** The exit code of a step that ran to its end, and had only failures that docs/trust.md lists. */
+/** The exit code of a step that ran to its end, and had only failures that docs/guarantees.md lists. */
 export const KNOWN_FAILURE = 75
 
 /** From the worst to the best. A part has the worst verdict of its steps. */

@@ -22,7 +22,7 @@ const verdicts = await runParts(parts, Number(seed), console.log)
 for (const { name, variable } of skipped) console.log(`skipped ${name}: ${variable} is not set; see test/README.md`)
 const count = (wanted: Verdict) => verdicts.filter((verdict) => verdict === wanted).length
 const totals = [`${count('ok')} passed`, `${count('FAILED')} failed`]
-if (count('known') > 0) totals.push(`${count('known')} with known failures (docs/trust.md)`)
+if (count('known') > 0) totals.push(`${count('known')} with known failures (docs/guarantees.md)`)
 if (skipped.length > 0) totals.push(`${skipped.length} skipped`)
 console.log(totals.join(', '))
 process.exitCode = count('FAILED') > 0 ? 1 : 0

@@ -42,8 +42,8 @@ requiring(test, 'curl')('npx epaxos cluster serves the curl commands, and seats.
     const cluster = shell(`npx --no-install epaxos cluster ${ports}`)
     try {
       const [, pid = ''] = await cluster.says(/^replica 2 {2}pid (\d+) .*^ready: /ms)
-      const commands = blockWith('curl').replaceAll(/:(700\d)/g, (_, shown) => `:${port + Number(shown) - 7001}`)
-      assert.is(await run(commands.replace('PID2', pid)), 'hello')
+      const commands = blockWith('kill').replaceAll(/:(700\d)/g, (_, shown) => `:${port + Number(shown) - 7001}`)
+      assert.is(await run(commands.replace('PID', pid)), 'safe')
       assert.is(await run(`curl http://127.0.0.1:${port}/kv/greeting`), 'bye')
     } finally {
       if (!cluster.ended) cluster.signalGroup('SIGINT')

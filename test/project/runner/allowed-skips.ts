@@ -18,7 +18,7 @@ const ALLOWED = [
   {
     requirement: 'four cores',
     applies: true,
-    reason: 'with fewer, three replicas and their client compete for them: a known failure in docs/trust.md',
+    reason: 'with fewer, three replicas and their client compete for them: a known failure in docs/guarantees.md',
   },
 ]
 

@@ -40,7 +40,7 @@ export function printSummary(outcomes: readonly FileOutcome[], durationMs: numbe
     [...missing].map((name) => `${name}: ${whyAllowed(name) ?? 'see test/README.md'}`),
   )
 
-  printList('known failures (docs/trust.md)', knownFailuresOf(outcomes))
+  printList('known failures (docs/guarantees.md)', knownFailuresOf(outcomes))
 
   const slowest = [...outcomes].sort((a, b) => b.durationMs - a.durationMs).slice(0, SLOWEST_FILES)
   printList(

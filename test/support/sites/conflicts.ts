@@ -19,7 +19,7 @@ function hot(share: number): Keys {
   return (random, request) => (random.next() < share ? 'hot' : own(random, request))
 }
 
-/** The workloads that docs/performance.md describes. */
+/** The workloads that docs/benchmarks.md describes. */
 export const KEYS = {
   own,
   hot2: hot(0.02),

@@ -1,4 +1,4 @@
-/** Recognizes the failures of the flood that docs/trust.md lists. Any other failure is a new bug. */
+/** Recognizes the failures of the flood that docs/guarantees.md lists. Any other failure is a new bug. */
 import type { CrowdPlan } from './crowd.ts'
 import type { SmallClient } from './small-clients.ts'
 

@@ -37,7 +37,7 @@ const GIVES_UP = /disconnecting clients and peers|not ready: lagging/g
 const mib = (bytes: number) => Math.round(bytes / 2 ** 20)
 
 class Flood {
-  /** The starved clients that docs/trust.md accounts for, each with its last error. */
+  /** The starved clients that docs/guarantees.md accounts for, each with its last error. */
   readonly knownFailures: string[] = []
   readonly #cluster: LiveCluster
   readonly #random: Random
@@ -222,7 +222,7 @@ try {
     const flood = new Flood(cluster, seed, new RegExp(values.only))
     const waves = Math.max(Math.floor((minutes * 60_000) / WAVE_MS) - NAMED.length - 1, 0)
     await flood.run(waves, !values['no-named']).finally(() => flood.close())
-    for (const reason of flood.knownFailures) console.log(`known failure (docs/trust.md): ${reason}`)
+    for (const reason of flood.knownFailures) console.log(`known failure (docs/guarantees.md): ${reason}`)
     if (flood.knownFailures.length > 0) process.exitCode = KNOWN_FAILURE
   })
 } catch (error) {

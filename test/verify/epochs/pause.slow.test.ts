@@ -15,7 +15,7 @@ import { askGroup, type Replica, reached, settled, startLearner } from './steps.
 /** What clients notice of a change of epoch, on virtual time. */
 const test = suite('the pause of a change')
 
-/** The longest request. Over TCP, the handshake takes two more round trips; docs/trust.md states that sum. */
+/** The longest request. Over TCP, the handshake takes two more round trips; docs/guarantees.md states that sum. */
 const MAX_ROUND_TRIPS = 7
 const MAX_SYNCS = 14
 
