@@ -1,4 +1,4 @@
-// The checks of the arguments that a host passes. docs/engine-abi.md has the ranges and the codes. Each check returns 0
+// The checks of the arguments that a host passes. docs/engine.md has the ranges and the codes. Each check returns 0
 // or a code, and changes nothing.
 
 import { replicas } from './instance'

@@ -1,4 +1,4 @@
-// The exports of the WebAssembly engine, one for each method in src/core/engine/engine.ts. docs/engine-abi.md specifies
+// The exports of the WebAssembly engine, one for each method in src/core/engine/engine.ts. docs/engine.md specifies
 // them. Numbers that may exceed 32 bits are f64. The caller writes larger arguments into areas whose addresses it gets
 // from here. A negative result is a code of checks.ts, and the call has then had no effect.
 

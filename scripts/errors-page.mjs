@@ -124,7 +124,7 @@ If no replica provides a backup, the exit code is ${CommandExit.refused}.`,
     text: 'Only `epaxos/testing` throws this error.',
     columns: [],
     figures: () => [],
-    advice: { broken_rule: 'Fix the state machine: see [the rules](testing.md#the-rules).' },
+    advice: { broken_rule: 'Fix the state machine: the message states the rule. See [Testing](testing.md).' },
   },
 ]
 

@@ -1,4 +1,19 @@
-// One instance of the shop: a replica, the HTTP API, and a candidate for delivering the outbox. See README.md.
+// One of three instances of a shop: a replica, the HTTP API, and a candidate for delivering the outbox to a webhook.
+// Run it in this folder. In a copy elsewhere, first point the dependency `epaxos` in package.json to your tarball.
+//
+//   npm install --ignore-scripts
+//   node -e "http.createServer((message, response) => message.on('end', () => response.end()).pipe(process.stdout))
+//     .listen(9000, '127.0.0.1')" &
+//   for id in 0 1 2; do node main.ts --id $id & done
+//
+// Once all three have printed their URL, an order makes the webhook print {"order":"a","text":"ship 2 of tea"}:
+//
+//   curl --json '{"count":5}' http://127.0.0.1:8000/stock/tea
+//   curl --json '{"item":"tea","count":2}' -X PUT http://127.0.0.1:8001/orders/a
+//   curl http://127.0.0.1:8002/orders/a
+//
+// An order is safe to retry at any instance, because its caller chooses the id. Restocking is not, after status 504.
+// If you kill one instance, the others take over the outbox. Operators use the ports 8003 to 8005.
 import { parseArgs } from 'node:util'
 import { connect, Replica, serveClients } from 'epaxos'
 import Fastify from 'fastify'

@@ -1,4 +1,9 @@
 // Delivers the outbox to a webhook, from the one instance that is elected to.
+//
+// Each message is delivered at least once, in no particular order: a leader may crash before `markDelivered`, so the
+// receiver should drop repeats by the header `idempotency-key`. A message that the webhook keeps rejecting holds up the
+// others. A deposed leader changes nothing, but may still send the one message that it had fetched; the receiver can
+// reject that by the header `fencing-token`.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ELECTION, OUTBOX, type Shop } from './commands.ts'
 

@@ -20,7 +20,7 @@ var refusals = []string{"wrong_order", "invalid_row", "invalid_slot", "invalid_v
 
 func (code Refusal) Error() string { return refusals[-code-1] }
 
-// Module is the compiled engine.wasm of docs/engine-abi.md.
+// Module is the compiled engine.wasm of docs/engine.md.
 type Module struct {
 	runtime  wazero.Runtime
 	compiled wazero.CompiledModule

@@ -1,4 +1,5 @@
-// Orders two conflicting instances with engine.wasm, and then runs the test vectors: go run . [DIRECTORY].
+// Orders two conflicting instances with engine.wasm, and then runs the test vectors:
+// go mod tidy && go run . [DIRECTORY].
 // The directory has engine.wasm and engine-vectors.json; by default it is dist/ of this package.
 package main
 

@@ -22,7 +22,10 @@ export function command(name: string, parameters: object = {}): Uint8Array {
   return Buffer.from(JSON.stringify([name, parameters]))
 }
 
-/** The index of a version is its number. A result is `{ rows }`, or `{ error }` if nothing has changed, in JSON. */
+/**
+ * The index of a version is its number. A result is `{ rows }`, or `{ error }` if nothing has changed, in JSON. Rows
+ * have integers from 2⁵³ on as strings, and blobs in base64.
+ */
 export function sqliteMachine(versions: readonly Version[]): StateMachine & { isRead(name: string): boolean } {
   let version = 0
   let statements = new Map<string, string>()

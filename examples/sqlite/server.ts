@@ -1,4 +1,13 @@
-// One replica of the database, with an HTTP port on loopback. docs/databases.md shows how to run it.
+// One replica of the database, with an HTTP port on loopback. docs/state-machines.md explains the design.
+//
+//   node examples/sqlite/server.ts --id N --data bank/N --port 830N      (once each for N = 0, 1 and 2)
+//   curl -d '{"name":"Ada","amount":100}' 127.0.0.1:8300/deposit
+//   curl -d '{"name":"Ada"}' 127.0.0.1:8301/balance
+//
+// To replace replica 2:
+//
+//   node examples/sqlite/server.ts --join 127.0.0.1:7304 --data bank/3 --port 8303
+//   curl -d '{"id":2,"address":"127.0.0.1:7304"}' 127.0.0.1:8300/replace
 import { createServer, type IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { parseArgs } from 'node:util'

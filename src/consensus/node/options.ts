@@ -81,7 +81,7 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
   readonly engine?: EngineKind
   /**
    * The server of the peer port: `uws` (uWebSockets.js) or `node` (`node:http`). Default: `uws` if it is installed.
-   * With `tls` it is always `node`.
+   * With `tls` it is always `node`, and in a worker thread only `node` works.
    */
   readonly server?: ServerKind
   /** The secret shared by all replicas, at least 8 bytes. Required unless both addresses are loopback. */

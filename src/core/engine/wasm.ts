@@ -3,7 +3,7 @@ import { BLOCKER_WORK, byInstance, type Engine, type InstanceId, type Vector } f
 import type { Footprint } from './footprint.ts'
 import { checkFootprint, checkInstance, checkKey, checkKeys, checkReplicas, checkVector } from './ranges.ts'
 
-/** What assembly/index.ts exports (docs/engine-abi.md). A negative result is the code of a refusal. */
+/** What assembly/index.ts exports (docs/engine.md). A negative result is the code of a refusal. */
 export interface EngineExports {
   readonly memory: WebAssembly.Memory
   readonly liveBytes: WebAssembly.Global

@@ -19,7 +19,7 @@ const RULES = {
   sums: 'a command must change stateSum and liveBytes by the same amounts in either order',
 } as const
 
-/** The name of a rule that every state machine must obey; docs/testing.md lists them. */
+/** The name of a rule that every state machine must obey. The message of the error states the rule. */
 export type MachineRule = keyof typeof RULES
 
 /** A state machine has broken a rule. The code is `broken_rule`. */

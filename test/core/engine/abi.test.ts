@@ -18,7 +18,7 @@ const test = suite('engine: the interface for other hosts')
 const MODULE = new WebAssembly.Module(Buffer.from(engineWasm, 'hex'))
 const TEXT = readFileSync(createRequire(import.meta.url).resolve('epaxos/engine-vectors.json'), 'utf8')
 const VECTORS = JSON.parse(TEXT) as Vectors
-const PAGE = readFileSync(new URL('../../../docs/engine-abi.md', import.meta.url), 'utf8')
+const PAGE = readFileSync(new URL('../../../docs/engine.md', import.meta.url), 'utf8')
 
 const [WRONG_ORDER, INVALID_ROW, INVALID_SLOT, INVALID_VECTOR, INVALID_SIZE, INVALID_FOOTPRINT] = [
   -1, -2, -3, -4, -5, -6,

@@ -1,4 +1,4 @@
-/** The test vectors of docs/engine-abi.md: records them from the reference, and runs them on any engine. */
+/** The test vectors of docs/engine.md: records them from the reference, and runs them on any engine. */
 import type { Engine, Vector } from '../../../src/core/engine/engine.ts'
 import { hashed, hashKey } from '../../../src/core/engine/footprint.ts'
 import { ReferenceEngine } from '../../../src/core/engine/reference.ts'

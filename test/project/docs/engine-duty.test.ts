@@ -22,8 +22,8 @@ test('an instance proposed after the commit of another can run first, but not af
   }
 })
 
-test('each page and docstring of the engine states it', () => {
-  for (const file of ['docs/engine.md', 'docs/engine-abi.md', 'src/core/engine/engine.ts', 'src/core/engine/index.ts'])
+test('the page and the docstrings of the engine state it', () => {
+  for (const file of ['docs/engine.md', 'src/core/engine/engine.ts', 'src/core/engine/index.ts'])
     assert.ok(/not at (its )?commit/.test(readFileSync(join(import.meta.dirname, '../../..', file), 'utf8')), file)
 })
 
