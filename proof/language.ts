@@ -1,4 +1,17 @@
-/** The syntax tree and the parser of the language of the models. README.md explains the language. */
+/**
+ * The syntax tree and the parser of the language of the models.
+ *
+ * - `sort node: p, m` gives a sort the initials of its variables. No sort is empty. Unbound capitals mean "for all".
+ * - `const`, `var` and `ghost` (history) declare relations, or functions with `: sort`. Relations start empty, numbers
+ *   at 0, and other variables arbitrary. The checker treats `ghost` as `var`.
+ * - `def` abbreviates. `opaque` unfolds only where `by` names it. `count` is arithmetic on the sizes of sets and the
+ *   natural numbers `n`, `f`, `e` and `e2`, used through `quorums` facts.
+ * - An `action` is one atomic step: `require`, `:=`, `when` and `do MACRO`, in order.
+ * - `axiom` and `bound` are assumed. `quorums`, `invariant`, `lemma`, `step` and `theorem` are proved from their `by`
+ *   lists, without cycles. `name'` is the next state.
+ *
+ * Do not extend the language. Each construct is another way to prove something false.
+ */
 
 export interface Variable {
   name: string

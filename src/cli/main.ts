@@ -1,4 +1,9 @@
 #!/usr/bin/env node
+/**
+ * Starts the `epaxos` command. A subcommand that is loaded on demand has its flags and help in `definitions/`. The
+ * build bundles all of `src/cli` into `dist/cli`, which has no subdirectories, so paths relative to `import.meta.url`
+ * start there.
+ */
 import { descriptorLimit, MIN_DESCRIPTORS } from '../consensus/system/limits.ts'
 import { printError } from './base/print-error.ts'
 import { catchSignals } from './base/stop.ts'

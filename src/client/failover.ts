@@ -220,7 +220,12 @@ export class Failover {
     this.#failback = this.#platform.after(delayMs, () => void this.#failBack(from, url)).unref()
   }
 
-  /** Replaces the connection `from` if the replica at `url` is ready. Pending requests complete where they are. */
+  /**
+   * Replaces the connection `from` if the replica at `url` is ready. Pending requests complete where they are.
+   *
+   * The ping does not reveal that a ready replica is busy, refuses writes or drains, or that its path drops large
+   * messages. The client then fails over again, which is a relapse.
+   */
   async #failBack(from: Connection, url: string): Promise<void> {
     try {
       const connection = await this.#connect(url)

@@ -64,6 +64,10 @@ function byOrder(a: { readonly order: number }, b: { readonly order: number }): 
 /**
  * Batches the commands of one turn into a group, sends it, and dispatches the results. Groups without a response are
  * retried on the next replica with the same request numbers.
+ *
+ * Reads that bypass the log need no session, and go in groups of their own, so they are not ordered with concurrent
+ * writes. Each attempt of a write acknowledges the numbers before the oldest open group, which abandons the commands
+ * that have failed.
  */
 export class Pipeline {
   readonly #options: PipelineOptions

@@ -77,6 +77,8 @@ export function bytesOf(data: unknown): Uint8Array | null {
 /**
  * Loads the package `ws`, which bundlers for Node include. Returns null if it fails to load and Node's built-in
  * WebSocket (since version 22) will do; that one uses more CPU and does not accept certificates.
+ *
+ * `ws` is CommonJS, so an ESM bundle must define `require` for it: with esbuild, by `createRequire` in a banner.
  */
 async function loadPackage(isNeeded: boolean): Promise<NodeWebSocket | null> {
   try {

@@ -3,8 +3,9 @@ import type { Connection } from './connection.ts'
 import { type PendingCommand, RequestGroup } from './group.ts'
 
 /**
- * The owner's side of the stream of a session (streams.md): numbers its groups, and decides which one is sent next.
- * When a group returns without having run, those behind it cannot run either, so sending resumes with that group.
+ * The owner's side of the stream of a session (architecture.md, Streams): numbers its groups, and decides which one is
+ * sent next. When a group returns without having run, those behind it cannot run either, so sending resumes with that
+ * group.
  */
 export class RequestStream {
   readonly session: string | Uint8Array

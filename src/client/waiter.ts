@@ -14,6 +14,14 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 /**
  * Waits for a lock in a FIFO queue. Each waiter watches its predecessor, and only the first watches the holder. A queue
  * entry expires like a lock unless its owner renews it.
+ *
+ * A free lock takes one transaction, which increments the token and puts the holder, or else joins the queue. A waiter
+ * that leaves deletes its entry, and its successor follows the predecessor named there.
+ *
+ * A handover takes two round trips to a quorum: the release and the acquisition. The waiter learns of the release from
+ * a watch or a `min` read, which contact no other replica. A stale result cannot break mutual exclusion, because the
+ * acquisition checks the holder again. But if a waiter gives up right after a failover, the next one can overtake the
+ * queue.
  */
 export class Waiter {
   readonly #options: Claim

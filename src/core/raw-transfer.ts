@@ -1,4 +1,9 @@
-/** The transfer of a snapshot to a `RawNode` in an earlier epoch. The receiver pulls its pieces from one peer. */
+/**
+ * The transfer of a snapshot to a `RawNode` in an earlier epoch. The receiver pulls its pieces from one peer.
+ *
+ * A `RawNode` keeps each batch in memory until all members have executed it. So within an epoch a member always catches
+ * up from commits, and it installs only a snapshot of a later epoch, in which it has no votes to keep.
+ */
 import { concatenated } from './base/bytes.ts'
 import { PIECE_BYTES, type Piece } from './codec/packet.ts'
 

@@ -4,7 +4,7 @@ import type { Requests } from '../consensus/node/base/requests.ts'
 import { BACKLOG } from '../consensus/transport/links.ts'
 
 /**
- * Calls `hangUp` at each outage (outages.md), and closes the connections in the accept backlog, unread.
+ * Calls `hangUp` at each outage (architecture.md, Outages), and closes the connections in the accept backlog, unread.
  * Returns a function that unsubscribes.
  */
 export function hangUpOnOutage(

@@ -42,6 +42,10 @@ const CHECK_INTERVAL_MS = 10_000
  * Sets up V8's garbage collector for a replica or a migration. How much a large heap may grow stays V8's own decision.
  * A flag that the process was started with keeps its value.
  *
+ * Dead arrays stay in memory until a collection, and glibc keeps the high-water mark, so the collector's triggers
+ * determine the peak. Do not set `--external-memory-accounted-in-global-limit`: it lets the garbage grow with the data.
+ * `MALLOC_TRIM_THRESHOLD_` costs much CPU time with large values.
+ *
  * @param dataBytes returns the memory that the data takes
  */
 export function tuneV8(dataBytes: () => number, checkIntervalMs = CHECK_INTERVAL_MS): void {

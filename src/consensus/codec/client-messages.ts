@@ -76,7 +76,7 @@ export interface Request {
   readonly min: string
   /** Whether the response carries a token, which includes `min`. */
   readonly tokens: boolean
-  /** Whether the group is part of the stream of its session (streams.md). */
+  /** Whether the group is part of the stream of its session (architecture.md, Streams). */
   readonly ordered: boolean
 }
 

@@ -452,7 +452,7 @@ export class BatchExecution {
     return this.#discardedResult
   }
 
-  /** Applies a write of a session, unless it is a duplicate (sessions.md). */
+  /** Applies a write of a session, unless it is a duplicate (architecture.md, Sessions). */
   #applyOnce(): number {
     const { first, index, acknowledged } = this.#group
     const session = this.#useSession()

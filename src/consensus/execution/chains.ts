@@ -1,6 +1,7 @@
 /**
- * A chain is a sequence of numbered steps that take effect in order, each at most once (forwarding.md). Chains order
- * the batches that a replica forwards. A pooled stream (streams.ts) is a chain with one step per command.
+ * A chain is a sequence of numbered steps that take effect in order, each at most once (architecture.md, Conflicts and
+ * forwarding). Chains order the batches that a replica forwards. A pooled stream (streams.ts) is a chain with one step
+ * per command.
  *
  * The state of a chain is the number of its last completed step. It is kept as a session without results, so it is
  * hashed, stored and expired like one. All steps write the pseudo-key of their chain, so they interfere.

@@ -4,6 +4,9 @@
  * some of the entries that share an expiry time. So it adds its time to the group. Before the first command, every
  * replica advances that time to the expiries that have overtaken the group, and checks that no named entry is due. If
  * one is, the group halts, and the coordinator resends it as a write of those entries. That attempt expires them.
+ *
+ * The groups behind it in its stream are resent in the same way: otherwise a pipeline with short TTLs would advance by
+ * one TTL per round trip. The time advances by at most a request timeout, after which the client has an error anyway.
  */
 
 import type { FootprintBuilder } from '../../core/engine/footprint.ts'

@@ -163,6 +163,9 @@ const UNLIMITED_GROUP: GroupAllowance = new ReusedAllowance()
 /**
  * Tracks what the current group has used of its allowance. Writes and measured reads draw on it, only by amounts that
  * are equal on all replicas, so all of them halt a group at the same command.
+ *
+ * The work credit raises the maximum of each write, but not the fraction up to which the group starts another. So only
+ * one write can use it: an attempt does at most 1¾ times the work limit without the credit, and 6¾ times with it.
  */
 export class GroupAccount {
   total: GroupAllowance = UNLIMITED_GROUP

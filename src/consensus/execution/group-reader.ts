@@ -196,6 +196,8 @@ export class GroupReader {
 /**
  * Whether `commands` is a concatenation of well-formed groups. A membership change must be alone in its batch. The
  * state of `reader` is overwritten.
+ *
+ * Only a faulty replica proposes any other batch, and every replica then skips it as a whole.
  */
 export function areGroups(commands: Uint8Array, reader: GroupReader): boolean {
   try {

@@ -33,7 +33,7 @@ const CLIENT_KINDS: ReadonlySet<GroupKind> = new Set([GroupKind.commands, GroupK
 /**
  * Prepares a group for proposal, on the replica that received it: validates the group, marks its read-only commands in
  * place, and adds its footprint to `keys`. If the group writes within a session, the pseudo-key of the session is added
- * as a written key, so that the writes of one session execute in the same order everywhere (sessions.md).
+ * as a written key, so that the writes of one session execute in the same order everywhere (architecture.md, Sessions).
  *
  * @param group the bytes of exactly one group
  * @param now see `Timestamps.stamp`; null if the group is already stamped and keeps that time

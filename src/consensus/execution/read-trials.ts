@@ -1,6 +1,9 @@
 /**
  * No replica knows the cost of a read in advance. So while time or memory is short, a read first gets a trial, in which
  * only a small one succeeds. The large ones then take turns, and the small ones do not wait for all of them.
+ *
+ * A read that fails its trial halts its group, which is resent. No other replica knows of that halt, so it needs a
+ * group outside a stream, with no write after the read. Any other read that fails a trial has no result.
  */
 import type { Allowance } from './allowance.ts'
 

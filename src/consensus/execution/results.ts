@@ -394,7 +394,7 @@ interface Execution {
 
 /**
  * Returns the error for a command that was executed without a result, or null if it has one. Even if this execution had
- * no effect, an earlier or later execution of the same request may have one (sessions.md).
+ * no effect, an earlier or later execution of the same request may have one (architecture.md, Sessions).
  */
 export function errorOf(
   status: Status,

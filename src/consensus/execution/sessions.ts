@@ -28,8 +28,8 @@ export interface ExpiredSessions {
 const SESSIONS_PER_STEP = 64
 
 /**
- * The sessions of all clients (sessions.md). The registry is replicated state: only execution changes it, and it is
- * equal on all replicas that have executed the same writes of each session.
+ * The sessions of all clients (architecture.md, Sessions). The registry is replicated state: only execution changes it,
+ * and it is equal on all replicas that have executed the same writes of each session.
  *
  * Only a command expires a session. A duplicate of one of its requests may still be in flight then, in an instance that
  * executes later, and must not be applied again. Sessions of the client library are opened by a command that assigns a
@@ -41,6 +41,9 @@ const SESSIONS_PER_STEP = 64
  * the total usage may differ between replicas at any moment. A limit on the total can therefore be enforced only by a
  * command that interferes with all others, a {@link sweep}: every replica has executed the same commands before it.
  * Sweeps divide the log into generations.
+ *
+ * The age of a session counts from the end of the tick in which it was last used. If the members have different TTLs,
+ * that of the majority which claims first applies.
  */
 export class SessionRegistry {
   readonly limits: SessionLimits

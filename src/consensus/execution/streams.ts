@@ -4,9 +4,9 @@ import type { GroupReader } from './group-reader.ts'
 import type { SessionRegistry } from './sessions.ts'
 
 /**
- * A stream orders the pipelined commands of one client (streams.md): a command runs only if the one before it has
- * run, or its owner has abandoned that one. The stream of a session needs no state of its own, because the session
- * records each number that has run. A pooled stream is stored as a chain.
+ * A stream orders the pipelined commands of one client (architecture.md, Streams): a command runs only if the one
+ * before it has run, or its owner has abandoned that one. The stream of a session needs no state of its own, because
+ * the session records each number that has run. A pooled stream is stored as a chain.
  */
 
 export const NOT_NEXT: Halt = { reason: 'order', needed: 0 }

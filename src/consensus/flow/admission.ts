@@ -31,6 +31,9 @@ export type Gate = (isIdle: boolean) => boolean
  * the queue before they are proposed, and in flight until they have executed. A proposed command executes even if its
  * client has given up, so only a short flight time keeps the work useful: the limit on work in flight adapts to the
  * flight time that it causes. Queued commands are refused if they would wait too long.
+ *
+ * The writes of an admitted burst must all execute, but its reads are skipped once no client waits for them. That can
+ * take ten request timeouts, because only a tenth of a long command counts against them.
  */
 export class Admission {
   /** A command that has been queued for this long is refused instead of proposed, so it is certainly not applied. */

@@ -45,9 +45,9 @@ export class Contender {
 }
 
 /**
- * The heavy connections that wait for a quantum, and their order (flow.md). Half of the work goes to the least debt, so
- * that a modest client does not wait for a crowd. The other half goes to the oldest input, because an equal share is
- * not enough for a connection that carries all the requests of an application.
+ * The heavy connections that wait for a quantum, and their order. Half of the work goes to the least debt, so that a
+ * modest client does not wait for a crowd. The other half goes to the oldest input, because an equal share is not
+ * enough for a connection that carries all the requests of an application.
  */
 export class FairQueue {
   /** The connections that wait, in order of arrival. */

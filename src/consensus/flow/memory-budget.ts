@@ -158,6 +158,14 @@ export class Account {
  * - Small accounts, such as those of health checks, may use the budget up to its limit.
  *
  * Execution never waits for the budget. If reservations stall, the clients that pin the most are disconnected.
+ *
+ * A client that sends and reads promptly pins nothing between two requests, so it stays. Each check frees about three
+ * parts, so stalled uploads delay a large write by one or two request timeouts for each three parts that they have
+ * declared before it. Small writes do not wait for them.
+ *
+ * The room for a result cannot be evicted, so none may be kept while its group waits for anything else here. The queues
+ * of proposals and reads have their own limits, because a request stays in them after its connection has closed. The
+ * socket buffers of the kernel are not counted.
  */
 export class MemoryBudget {
   readonly scheduler: Scheduler

@@ -27,9 +27,28 @@ export interface PipelineRoom {
 }
 
 /**
- * Decides when the heavy connections of all ports get their quanta, and how large these are (flow.md). They wait in the
+ * Decides when the heavy connections of all ports get their quanta, and how large these are. They wait in the
  * {@link FairQueue} with their input unparsed. They have only a window of work in flight together, so that the later
  * queues, which serve in order of arrival, stay short.
+ *
+ * A connection is charged for work, not for time, so a garbage collection is charged to no client. Replies, pushes,
+ * commands that have begun, logins and health checks need no quantum. Input that has waited never runs after an outage,
+ * or after its client has left.
+ *
+ * The scheduler does not prevent these delays:
+ *
+ * - A slow write executes at every replica, and delays the clients of each.
+ * - Many light connections cost a small request one round of them.
+ * - The first round of a crowd has no known cost, and is admitted as a whole. Its reads can make the replica lag. A
+ *   newcomer that is taken for heavy waits behind the newcomers before it.
+ * - After an expensive command, a pipeline goes in small groups until its first response. Beside loaders, that command
+ *   can delay the next ones of its connection by a second.
+ * - Unparsed input has no keys yet, so pipelines on contended keys slow down those on other keys.
+ * - A client sheds its debt by reconnecting. The library does that after 800 ms of silence.
+ * - Beside an endless stream, a connection that many callers share has a latency of up to about a second. One that
+ *   sends batches waits twice as long, and falls behind beside many loaders.
+ * - An HTTP request takes one quantum whatever its work, and Node parses all requests of a chunk before their quanta.
+ * - Queries and watches are not metered, and are charged only for the size of their results.
  */
 export class Scheduler {
   /** The member of the current epoch sets this. */

@@ -21,6 +21,8 @@ interface Uploader {
 /**
  * Admits large requests, in order of arrival, before their bodies are read. Reading one costs nearly as much as
  * executing it, so a replica that refused them afterwards would spend its time on refusals.
+ *
+ * An admitted request can still be refused, if many slow ones complete together or small writes fill the queue.
  */
 export class Uploads {
   /** The member of the current epoch sets this. */

@@ -18,6 +18,9 @@ const READ_WAITS = 'Keys of quorum and token reads that waited for an instance t
 /**
  * The metrics that `GET /metrics` exports. Keys that end in `Ms` are exported in seconds. The names are a stable
  * interface. A new metric needs an entry here and a source in `src/consensus/node/member`.
+ *
+ * Names follow the Prometheus conventions, which the tests check with `promtool`. Several values share a name, and
+ * differ in a label, only if their sum makes sense. A label is never a key, a session or an address.
  */
 export const METRICS = {
   ready: gauge('epaxos_ready', 'Whether the replica is ready to serve clients (1 or 0).'),

@@ -26,6 +26,9 @@ import { storageError } from './environment.ts'
  *
  * The chunks and the seal have the checkpoint format, and the checkpoint reader reads them. Every byte is either
  * checksummed or determines how the file is parsed. The digest covers everything and identifies the backup.
+ *
+ * The other sections of a checkpoint are omitted, because votes, instances and incarnations belong to one replica of
+ * the old cluster.
  */
 const LAYOUT = 'EPXBACK'
 const LAYOUT_VERSION = '1'

@@ -11,7 +11,12 @@ import type {
   CheckpointWriter,
 } from './checkpoints.ts'
 
-/** A checkpoint has its final name, but the name is not known to be durable. A restart may or may not find it. */
+/**
+ * A checkpoint has its final name, but the name is not known to be durable. A restart may or may not find it.
+ *
+ * So nothing is trimmed for it, and the next checkpoint with state removes it. On a volume without room for a third
+ * checkpoint, that one waits for a restart.
+ */
 export class CheckpointInDoubt extends EpaxosError {}
 
 interface Opened {

@@ -248,6 +248,8 @@ export function checkDataFile(what: string, path: string, readOnly = false): num
  * - Pages after the last transaction are removed. ext4 can lose all later writes to blocks that a failed write added.
  * - The newer meta page is rewritten with the same bytes. It may exist only in the page cache, marked as clean, so that
  *   no flush would write it. The tree pages were synced before it.
+ *
+ * This does not cover a free page that LMDB has left unwritten in the middle of the file.
  */
 export function recoverDataFile(what: string, path: string): void {
   truncateSync(path, checkDataFile(what, path))

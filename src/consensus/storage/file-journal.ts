@@ -305,7 +305,8 @@ export interface FileJournalOptions {
 
 /**
  * A journal in segment files: an append costs one synchronous write into preallocated space. Writes run in Node's
- * thread pool, so a hanging disk stalls the journal but not the event loop.
+ * thread pool, so a hanging disk stalls the journal but not the event loop. Even a healthy disk would delay the peers
+ * that wait for this replica if it blocked the loop.
  *
  * The next segment (segment.ts) is preallocated while the current one fills. A segment is removed once a durable write
  * records that all its values are trimmed.

@@ -24,7 +24,13 @@ export interface RequiredFile {
   readonly next?: number
 }
 
-/** The files that the next start needs. Finds those that were deleted or replaced, and repairs the directory. */
+/**
+ * The files that the next start needs. Finds those that were deleted or replaced, and repairs the directory.
+ *
+ * It does not detect a file that is overwritten in place with the same size, or a closed one that is replaced before
+ * its first check. The replica stops if the lock is gone too, or if a lost journal file held its only copy of a batch
+ * that it has yet to execute.
+ */
 export class RequiredFiles {
   readonly #directory: DataDirectory
   readonly #journal: DiskJournal

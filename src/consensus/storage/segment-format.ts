@@ -12,6 +12,12 @@ import { crc32 } from '../../core/codec/frame.ts'
  * dropped. A write that was corrupted later must be detected instead, and checksums alone cannot tell the two apart. So
  * free space is filled with a random pattern that no value contains (see {@link FillPattern}): a torn write still
  * contains some of it.
+ *
+ * A frame that another one follows was complete, so any fault in it is corruption. Segments are never reused, so old
+ * values cannot reappear. A write may share its first sector with the previous one, so the disk must write sectors
+ * atomically; one that corrupts the sector instead is detected.
+ *
+ * A last write that the disk has reported as durable, and then lost, looks torn. Only the peers can detect that.
  */
 
 /** The size of a segment header, and of a frame header. */

@@ -83,7 +83,10 @@ const TLS_ERROR = /CERT|SSL|TLS|SIGNATURE|EPROTO/
 interface DiallerOptions extends Dialled {
   /** Jitter, in [0, 1). */
   readonly random: () => number
-  /** The IP address from which the peer is connected, which DNS may not know yet; empty for none. */
+  /**
+   * The IP address from which the peer is connected; empty for none. A dial by name tries it first, because DNS caches
+   * keep the old address of a peer that has moved.
+   */
   readonly source: () => string
 }
 

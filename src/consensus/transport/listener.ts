@@ -224,6 +224,9 @@ export class Listener {
    * impersonate a replica. A non-member supplies that address itself. But a later epoch replaces the state, so only a
    * member's host or one that the operator has listed may announce one; otherwise this throws an Error. (New members
    * are dropped for this reason too, until this replica has caught up with the others.)
+   *
+   * For a member, the address comes from the membership, not from the hello. So the certificate of one replica cannot
+   * serve another, unless they share a host.
    */
   #whyNotNamed({ socket }: IncomingLink, { id, address, epoch }: Hello): Refusal | null {
     if (socket === null || !socket.isSecure) return null

@@ -5,6 +5,9 @@ import type { Votes } from './quorums.ts'
 /**
  * The state of a replica as the coordinator of an instance. Each state has only the fields that it needs. An attempt
  * belongs to one ballot, and ends when the replica promises a higher ballot or learns the outcome.
+ *
+ * A proposal goes from pre-accepting to its commit, on the slow path through accepting. A recovery goes from recovering
+ * to accepting, through validating and waiting if it needs them. No attempt survives a restart.
  */
 export type Attempt = PreAccepting | Accepting | Recovering | Validating | Waiting
 

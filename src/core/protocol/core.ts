@@ -87,7 +87,7 @@ const HANDLERS: { readonly [Type in InstanceMessage['type']]: Handler<Extract<In
  *     when the journal is durable up to n: core.advance(nowMs); core.durable(n), and another turn
  *     when an instance has executed: core.markExecuted(row, slot)
  *
- * Sources: protocol.md §1–6 and §9; `docs/internals/core/protocol.md` describes the implementation.
+ * Sources: protocol.md §1–6 and §9.
  */
 export class Core extends Context {
   #started = false
@@ -285,7 +285,7 @@ export class Core extends Context {
 
   /**
    * Recovers an own instance, if its PreAccept is still open. Otherwise peers could respond much later, and order it
-   * after the writes that its clients have made elsewhere meanwhile (outages.md).
+   * after the writes that its clients have made elsewhere meanwhile (architecture.md, Outages).
    */
   withdraw(slot: number): void {
     const instance = this.find(this.id, slot)
@@ -346,8 +346,8 @@ export class Core extends Context {
   }
 
   /**
-   * Indexes a batch ahead of its arrival (transport.md, Large batches). Executions will rely on the footprint, so it
-   * is journaled: a restart must be able to repeat them.
+   * Indexes a batch ahead of its arrival (architecture.md, Links). Executions will rely on the footprint, so it is
+   * journaled: a restart must be able to repeat them.
    */
   learnFootprint({ epoch, row, slot, footprint }: BatchFootprint): void {
     if (!this.bootstrapped || epoch !== this.epoch || slot > reachOf(this, row) || this.isTruncated(row, slot)) return

@@ -81,7 +81,7 @@ export interface Peer {
   alive: boolean
   /**
    * When the peer was last found in an outage, in ms; 0 once a message has arrived that it sent later. Until then its
-   * proposals may have waited in the buffers of the link, and are dropped (outages.md).
+   * proposals may have waited in the buffers of the link, and are dropped (architecture.md, Outages).
    */
   outageMs: number
   /** The smoothed round-trip time, in ms; 0 until it is measured. */

@@ -19,9 +19,8 @@ import {
 import { coordinatorOf, MAX_BALLOT, MAX_BALLOT_JUMP } from './quorums.ts'
 
 /**
- * Returns why no correct peer can have sent the message, or null if one can. `docs/internals/core/protocol.md` lists
- * the range of every field. The codec has already done the stateless checks: rows exist, slots start at 1, and numbers
- * are integers below 2^53.
+ * Returns why no correct peer can have sent the message, or null if one can. The codec has already done the stateless
+ * checks: rows exist, slots start at 1, and numbers are integers below 2^53.
  */
 export function whyOutOfRange(context: Context, from: number, message: InstanceMessage): DropReason | null {
   const { epoch, row, slot } = message

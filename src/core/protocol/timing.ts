@@ -45,7 +45,7 @@ export const MAX_TRANSFER_MS = 30_000
 
 /**
  * A member is in an outage once it has been down or without a quorum for this long, and its clients may have failed
- * over (outages.md).
+ * over (architecture.md, Outages).
  */
 export const OUTAGE_MS = 1000
 

@@ -270,7 +270,11 @@ export class Accounts {
     return this.#find(name)?.credentials ?? { salt, iterations: ITERATIONS, storedKey: ZERO_KEY, serverKey: ZERO_KEY }
   }
 
-  /** Rejects a login that has failed against the `checked` credentials, unless a quorum read finds newer ones. */
+  /**
+   * Rejects a login that has failed against the `checked` credentials, unless a quorum read finds newer ones.
+   *
+   * The local users may lag. If the read fails, they decide.
+   */
   async #refuseUnlessOutdated(checked: Credentials, name: string, address: string): Promise<void> {
     const isCurrent = () => {
       const { salt, storedKey } = this.#credentialsOf(name)

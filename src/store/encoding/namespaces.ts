@@ -1,10 +1,12 @@
 /**
- * How the keys of the store appear in footprints (reads.md).
+ * How the keys of the store appear in footprints (architecture.md, Commands and scripts).
  *
  * A key with a hash tag, the part in its first pair of braces as in Redis Cluster, counts as that tag. Commands on
  * `{cart7}:items` and `{cart7}:total` are therefore ordered with each other, and a script that declares one of these
  * keys may access both. Any other key belongs to a namespace: its bytes up to the first colon, or only its database if
  * it has no colon.
+ *
+ * Reserved keys have no namespace, because no script can access them.
  */
 import { type FootprintBuilder, hashed, hashKey, hashNamespace, type KeyHash } from '../../core/engine/footprint.ts'
 import { DATABASE_MARK } from './databases.ts'

@@ -16,6 +16,9 @@ const reader = new GroupReader()
  * Checks a request to the shard with the slots `own`. Throws an `EpaxosError` with code `wrong_shard` if it names a key
  * of another shard, or with another code if it is invalid.
  *
+ * Keys are checked where a request enters, and never when a command executes. The replica's own commands, such as
+ * expiries, are not checked.
+ *
  * @param owner describes the shard that owns a slot, for the message
  */
 export function checkOwnKeys(

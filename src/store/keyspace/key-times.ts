@@ -33,6 +33,8 @@ const builder = new FootprintBuilder()
  * It stores the latest times of the writers and of the readers of each hash of a footprint. So all that a command looks
  * up was stored by commands that are ordered with it; readers only raise a maximum, which commutes. A floor stands for
  * the entries that were folded. Only a command that is ordered with all that look up a time changes it.
+ *
+ * Storing times by hashes covers hash tags, undeclared keys and deleted keys, and makes no record larger.
  */
 export class KeyTimes {
   /** The latest of all times, in µs. Only a read, or a command that may change the floor, may depend on it. */

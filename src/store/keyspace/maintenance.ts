@@ -16,7 +16,12 @@ export const SWEEP_WORK = 1 << 14
 const GROWTH_PER_SWEEP_WORK = 4
 const BUSY_SWEEP_WORK = 8 * SWEEP_WORK
 
-/** Releases the memory that deletions have left unused in the keyspaces of a state machine. */
+/**
+ * Releases the memory that deletions have left unused in the keyspaces of a state machine.
+ *
+ * The records and their indexes then take at most about 1.5 times `Keyspace.liveBytes`, plus 4 MiB. Compaction moves
+ * records, so nothing else may keep a handle from one command to the next.
+ */
 export class KeyspaceMaintenance implements Maintenance {
   readonly #keyspaces: readonly Keyspace[]
   /** The logical size of the keys at the last step of the current sweep; infinity before the first. */

@@ -21,6 +21,9 @@ const newPage = new Uint8Array(PAGE_BYTES)
  * maps the big-endian `u24` number of each page to its bytes; a page of zeros is not stored.
  *
  * A command that changes it must call {@link save} afterwards, or fail so that it is rolled back.
+ *
+ * Only a write of the whole value moves it back into its record. Listeners get no value, since each change would
+ * otherwise copy the whole string.
  */
 export class PagedString {
   /** A writer may raise it, which appends zeros. */

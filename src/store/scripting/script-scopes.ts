@@ -40,6 +40,9 @@ const [COLON, OPEN, CLOSE] = [Uint8Array.of(0x3a), Uint8Array.of(0x7b), Uint8Arr
  * One script often serves many queues or tenants, and builds its key names from a key or an argument. So this class
  * remembers that source instead of the namespace, and each call writes only the namespace of its own parameter. A
  * namespace without a source is remembered as fixed, for its database.
+ *
+ * A script that finds its namespaces in stored data may thus pay a retry in each call, and write some that it does not
+ * need.
  */
 export class ScriptScopes {
   #isWide = false

@@ -10,6 +10,9 @@ const { setImmediate } = globalThis
 /**
  * Runs one event per turn of the event loop, as long as anything holds the time. Otherwise it has no real timer: it
  * keeps no process alive, and nothing happens while a test waits for real I/O.
+ *
+ * A pending promise of the cluster, of a replica or of a watch holds the time, and so does a client's timer that is not
+ * `unref`ed. The timers of the replicas hold nothing.
  */
 export class DemandTime {
   readonly #time = new VirtualTime()

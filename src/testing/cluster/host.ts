@@ -77,7 +77,12 @@ export class Host<Machine extends StateMachine> {
     }
   }
 
-  /** Cuts the power at once, and resolves when the replica has ended its calls and closed its machine. */
+  /**
+   * Cuts the power at once, and resolves when the replica has ended its calls and closed its machine.
+   *
+   * A crash cannot kill code within a process. So the replica loses its network and its disk, and is then closed with
+   * all its deadlines passed.
+   */
   async crash(): Promise<void> {
     const clocks = this.#clocks
     if (clocks === null) return

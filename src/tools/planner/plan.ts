@@ -26,7 +26,11 @@ export interface PlanOptions extends Environment {
 export type SitePlan = Awaited<ReturnType<typeof planOf>>
 export type LatencySummary = ReturnType<typeof summaryOf>
 
-/** Simulates a placement: the given positions in the table, or the best placement of that many replicas. */
+/**
+ * Simulates a placement: the given positions in the table, or the best placement of that many replicas.
+ *
+ * The search ranks placements by a formula, and only the best ones are simulated. The tests check that both agree.
+ */
 export async function planOf(chosen: readonly number[] | number, options: PlanOptions) {
   const replicas = typeof chosen === 'number' ? chosen : chosen.length
   const best = bestSites({ ...options, replicas }, 1 + OTHERS)

@@ -1,3 +1,9 @@
+/**
+ * A run of the playground. Time, links and disks are virtual, and random numbers have a fixed seed, so its actions
+ * determine it: undo replays all but the last, and a link encodes all of them. After a change of the protocol, an old
+ * link may give another run. The actions affect only liveness, so a user cannot make replicas diverge. Checkpoints and
+ * membership changes are left out.
+ */
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { loadEngine } from '../../core/engine/load.ts'
 import type { Core } from '../../core/protocol/core.ts'

@@ -13,7 +13,7 @@ const test = suite('sessions')
 
 const result = (number: number) => Uint8Array.of(0, ...String(number).split('').map(Number))
 
-/** A model of sessions.md, built on a Map. */
+/** A model of a session, built on a Map. */
 class Model {
   acknowledged = 0
   readonly executed = new Map<number, Uint8Array>()

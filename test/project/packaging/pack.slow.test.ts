@@ -134,8 +134,7 @@ test('its tarball works as a command and as a library, with types', () =>
     ])
       assert.ok(paths.includes(path))
     const others = paths.filter((path) => /^(src|test|build|scripts)\//.test(path))
-    assert.ok(others.includes('src/consensus/metrics/README.md'), 'docs/monitoring.md names it')
-    assert.ok(others.every((path) => /^src\/.*README\.md$/.test(path)))
+    assert.equal(others, [])
 
     writeFileSync(join(folder, 'package.json'), JSON.stringify({ private: true, type: 'module' }))
     const install = (step: string) => run(folder, 'sh', '-c', `export npm_config_prefer_offline=true; ${step}`)

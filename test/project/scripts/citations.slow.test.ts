@@ -12,7 +12,7 @@ const withGit = requiring(test, 'git')
 withGit('a page or a section of the protocol that is there may be cited, also over two lines; another one fails', () =>
   withFolder(async (folder) => {
     const [good, bad] = [join(folder, 'good.ts'), join(folder, 'bad.ts')]
-    writeFileSync(good, '/**\n * As in protocol.md\n * §4 (streams.md).\n */\n')
+    writeFileSync(good, '/**\n * As in protocol.md\n * §4 (architecture.md).\n */\n')
     writeFileSync(bad, `// As in protocol.md\n// §${99} (page-${99}.md).\n`)
     const check = (...files: string[]) =>
       spawnSync(process.execPath, ['scripts/citations.mjs', ...files], { encoding: 'utf8' })

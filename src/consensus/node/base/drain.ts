@@ -21,6 +21,9 @@ const ALONE_POLLS = 8
  * - `busy`: close each connection between two requests.
  * - `all`: close each connection once its commands in progress have their replies.
  * - `put-backs`: put back what was popped for clients that have left. Without that, acknowledged jobs would be lost.
+ *
+ * Heartbeats report a draining replica as refusing writes, although it still serves them. So no Sentinel names it, and
+ * no member forwards to it.
  */
 export type DrainStage = 'announce' | 'workers' | 'idle' | 'busy' | 'all' | 'put-backs'
 

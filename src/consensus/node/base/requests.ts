@@ -87,7 +87,7 @@ export interface Requester {
   /** The client's part of the memory budget. Its large replies are built in its turn, and not once it is closed. */
   readonly account?: Account
   /**
-   * Who waits for the group, if not a remote client (outages.md). The embedding `application` cannot fail
+   * Who waits for the group, if not a remote client (architecture.md, Outages). The embedding `application` cannot fail
    * over, so it keeps waiting while the replica is cut off. What the `replica` itself sends is never withdrawn.
    */
   readonly origin?: 'application' | 'replica'
@@ -112,8 +112,9 @@ export interface Requester {
 }
 
 /**
- * A pooled stream (streams.md), which orders the groups that one client of this replica has in flight. If a group
- * does not run to its end, the groups that are in flight behind it have no effect, and get the status `deferred`.
+ * A pooled stream (architecture.md, Streams), which orders the groups that one client of this replica has in flight. If
+ * a group does not run to its end, the groups that are in flight behind it have no effect, and get the status
+ * `deferred`.
  */
 export interface Stream {
   /** Adds a group of `count` commands. Submit it at once, through the log, with the returned place and callback. */
@@ -434,9 +435,9 @@ export interface Requests {
   onTurn(listener: () => void): () => void
 
   /**
-   * Calls `listener` when clients may have failed over (outages.md): the process was paused or busy, or
-   * the replica lags, or it `isCutOff` from every quorum or from its disk. Directly afterwards, the open writes
-   * of remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
+   * Calls `listener` when clients may have failed over (architecture.md, Outages): the process was paused or busy, or
+   * the replica lags, or it `isCutOff` from every quorum or from its disk. Directly afterwards, the open writes of
+   * remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
    */
   onOutage(listener: (isCutOff: boolean) => void): () => void
 }

@@ -28,6 +28,8 @@ export interface BackupBarrierOptions {
  * may have one command but lack another that was acknowledged before the first was sent. A barrier conflicts with
  * everything: when its component ends, every replica has executed the same set, and no command in the set was sent
  * after the response to a command outside it. The checkpoint therefore starts there, before the next component.
+ *
+ * Backups that are requested meanwhile share the next barrier. Checkpoints for restarts and for peers need none.
  */
 export class BackupBarrier {
   readonly #options: BackupBarrierOptions

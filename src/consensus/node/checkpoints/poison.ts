@@ -35,6 +35,10 @@ interface PoisonDetectorOptions {
 /**
  * Finds poison commands: those that throw, exhaust the heap or never return. A process cannot report the last two, so
  * each attempt is recorded as failed before it starts, and the record is withdrawn when the state machine returns.
+ *
+ * Two failed attempts make an instance poison, so that a single kill blames nothing. Later attempts record each command
+ * with its name and keys as text, so that `epaxos inspect` needs no state machine. The replay of a closed epoch is not
+ * observed, because this replica has executed all of it before. A running replica has no way to skip an instance.
  */
 export class PoisonDetector implements ExecutionObserver {
   readonly #options: PoisonDetectorOptions

@@ -28,9 +28,16 @@ interface Waiter {
 /**
  * Lets clients wait for a change of epoch, and resumes them in the order of their arrival. Limits count from the start
  * of the change, so a cluster that does not recover from it delays its refusals only once.
+ *
+ * The wait counts towards the timeout of a request. A client that ends its input meanwhile is refused, even after a
+ * half-close, because it may have failed over.
  */
 export class ChangeWait {
-  /** Whether the requests in flight are on their way to the next epoch. No later request may overtake them. */
+  /**
+   * Whether the requests in flight are on their way to the next epoch. No later request may overtake them.
+   *
+   * Meanwhile only the request timeout ends a write, so an outage that begins during a change must also outlast that.
+   */
   isCarrying = false
   /** When the last change began, in ms; minus infinity once it has expired or was ended. */
   sinceMs: number = Number.NEGATIVE_INFINITY

@@ -38,6 +38,9 @@ export interface JournalShareOptions extends Pick<PartOptions, 'core' | 'identit
  *
  * An undersized member may have no space for a checkpoint, and then cannot trim its journal when the others do. While
  * no majority is up without it, its share is therefore not raised, and its refusal of writes applies to all members.
+ *
+ * A member that is only late counts as up here. Heartbeats do not tell a drain from a full disk, so the drain of such a
+ * needed member stops writes before the member itself stops.
  */
 export class JournalShare {
   /** The rows of the late members. Few instances may be many bytes, so their number does not show that. */

@@ -15,7 +15,7 @@ interface DeparturesOptions {
 
 /**
  * Holds proposals back after a gap of the event loop, until the ports have read which clients have closed their
- * connections meanwhile. Those clients may have written elsewhere since (outages.md).
+ * connections meanwhile. Those clients may have written elsewhere since (architecture.md, Outages).
  */
 export class Departures {
   readonly #options: DeparturesOptions

@@ -41,10 +41,16 @@ interface LagWatchOptions extends Pick<PartOptions, 'notReady'> {
 }
 
 /**
- * Detects that a member executes more slowly than a majority of the members (outages.md). It notes how
+ * Detects that a member executes more slowly than a majority of the members (architecture.md, Outages). It notes how
  * many instances the majority has executed, and measures how long it takes to get that far. Members are compared by
  * that one number, so those that lag are a minority. A measurement ends when nothing is left to execute: a member that
  * waits for its links is not slow.
+ *
+ * Lag never adds to another failure: without a ready majority of other members, it ends at once, and so does the
+ * probation. So with one of three down, or two of three slow, a slow member may stay ready while its requests time out.
+ *
+ * Following costs almost as much as coordinating, so under full load a lag would hardly shrink, and the transfer of a
+ * checkpoint would leave a new one. A member that catches up therefore asks its peers to yield.
  */
 export class LagWatch implements TurnPart {
   isLagging = false

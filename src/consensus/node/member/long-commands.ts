@@ -58,6 +58,9 @@ interface LongCommandsOptions {
  * once the replica has listened in vain for a quorum, or its disk hangs: that work is not why requests wait.
  *
  * The clock itself is not stopped: the agreed time, round trips and the age of stale reads need the real time.
+ *
+ * A long read runs on one replica, which its peers treat as down meanwhile. If they lack a quorum without it, they
+ * refuse requests until it ends.
  */
 export class LongCommands {
   /**

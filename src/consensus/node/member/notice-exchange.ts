@@ -73,11 +73,14 @@ class Peer {
 
 /**
  * FIFO broadcast between the members, across epochs: each notice is delivered once and in the order of its origin, or
- * its loss is reported (docs/internals/consensus/node.md, Notices).
+ * its loss is reported.
  *
  * Every member retains the notices of all origins until its peers have acknowledged them, and exchanges statuses with
  * any peer that may lack one. That single rule retransmits after a broken link, finds a relay around a cut one, and
  * reveals a gap that no later notice follows. While all members have everything, nothing is sent.
+ *
+ * A receiver accepts only the next number of an origin. It reports a loss if no peer offers that notice, and if the
+ * origin restarts or is removed without having announced its end.
  */
 export class NoticeExchange implements TurnPart {
   hasWork = false

@@ -42,7 +42,7 @@ type Abandonable = Required<Pick<TurnPart, 'abandon'>>
 
 /**
  * Makes a member give up its clients when they may have failed over, so that no abandoned write takes effect later
- * (outages.md). An outage ends when `Readiness` has passed its check again. It has one of three causes:
+ * (architecture.md, Outages). An outage ends when `Readiness` has passed its check again. It has one of three causes:
  *
  * - {@link poll}: the member is cut off from every quorum, or from its disk.
  * - {@link onLag}: it executes more slowly than a majority.

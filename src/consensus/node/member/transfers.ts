@@ -68,9 +68,13 @@ class PeerTransfers {
 }
 
 /**
- * Moves large batches between members (transport.md, Large batches). They use the bulk connection of a link, so that
- * no other instance and no heartbeat waits behind them. However often the core repeats a message, its batch crosses a
- * link once, unless the receiver reports that it lacks it. To the core, all of this is delay or loss of messages.
+ * Moves large batches between members (architecture.md, Links). They use the bulk connection of a link, so that no
+ * other instance and no heartbeat waits behind them. However often the core repeats a message, its batch crosses a link
+ * once, unless the receiver reports that it lacks it. To the core, all of this is delay or loss of messages.
+ *
+ * A repeated message leaves the batch out, and the receiver puts in its own copy, since the batch of an instance never
+ * changes. Heartbeats list the instances that wait for a transfer, and the peers of the sender neither recover them nor
+ * request them from a third member meanwhile.
  */
 export class Transfers {
   /** The messages with a large batch that were not sent, because their link was full. */

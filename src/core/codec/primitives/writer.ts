@@ -41,6 +41,9 @@ export function shape(identifier: number, type: number, size: number, offsets: r
 /**
  * Writes messages in one fixed layout (see scripts/codecs.mjs). Memory is reused only after {@link copy}: the caller of
  * {@link view} owns the returned piece. Positions are in 32-bit words.
+ *
+ * The bytes are valid flatbuffers, and the readers accept any layout. So other implementations can use the code that
+ * flatc generates from the same schemas, and the tests use that code to check ours.
  */
 export class Writer {
   readonly #copies = new Slab()

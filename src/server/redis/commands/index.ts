@@ -43,7 +43,12 @@ function plannerOf(definition: CommandDefinition): CommandHandler {
   return blocks === null ? (call) => dataPlan(definition, call) : (call) => blockingPlan(definition, blocks, call)
 }
 
-/** The entries for the definitions in the store's command table that belong to a section of the help. */
+/**
+ * The entries for the definitions in the store's command table that belong to a section of the help.
+ *
+ * A data command needs nothing else in the port. For a command about a connection or a replica, call `define` in a file
+ * of this folder, with a function that returns a `Plan`.
+ */
 function dataGroup(name: string): CommandGroup {
   const definitions = DEFINITIONS.filter(({ group, flags }) => group === name && !flags.includes('internal'))
   const entriesIn = (parent: string | null) =>

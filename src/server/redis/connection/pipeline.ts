@@ -49,7 +49,7 @@ export interface PipelineListener {
 }
 
 /**
- * The groups that one connection has in flight, in order (reads.md, streams.md). On a LAN that is one at a time.
+ * The groups that one connection has in flight, in order (architecture.md, Streams). On a LAN that is one at a time.
  * Across regions, callers that share a connection would wait for each other's round trips, so groups overlap: either
  * all are quorum reads, or all are in one stream. A group of local reads overlaps with no other.
  */

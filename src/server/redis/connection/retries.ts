@@ -12,8 +12,8 @@ const START_WORK = 4 << 10
 const STEP_WORK = 32 << 10
 
 /**
- * Retries the writes of a pipeline that the replica has refused for overload. The scheduler knows nothing of throttled
- * writes or a full journal, so it cannot prevent all refusals.
+ * Retries the writes of a pipeline that the replica has refused for overload, because Redis clients do not. The
+ * scheduler knows nothing of throttled writes or a full journal, so it cannot prevent all refusals.
  */
 export class Retries {
   /** Whether no group may be submitted until `resume` is called. */

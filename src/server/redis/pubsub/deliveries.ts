@@ -26,8 +26,12 @@ interface Batch {
 
 /**
  * Merges the messages that this replica executes with the plain ones, which arrive as notices, so that those of each
- * connection keep their order (docs/internals/server/pubsub.md). A logged message names the last notice of its
- * connection, and a plain one the last instance with a message of its connection. Each waits for what it names.
+ * connection keep their order. A logged message names the last notice of its connection, and a plain one the last
+ * instance with a message of its connection. Each waits for what it names.
+ *
+ * The logged messages of a connection write one namespace without keys, its lane, which orders them. The waits form no
+ * cycle, because each goes to an earlier message of the same connection. One queue for all plain messages of a member
+ * would add one, because two lanes may execute in either order.
  */
 export class Deliveries implements MessageListener {
   /** Until the replica is ready, it executes old commands, whose messages a subscriber may have had. */

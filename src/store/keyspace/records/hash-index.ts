@@ -1,6 +1,11 @@
 import type { OwnedArray } from '../../base/free-arrays.ts'
 
-/** The 64 secret bits that determine where keys and members are placed, as two little-endian 32-bit words. */
+/**
+ * The 64 secret bits that determine where keys and members are placed, as two little-endian 32-bit words.
+ *
+ * They are replicated state, because scan cursors and the order of members must be equal on all replicas. No command,
+ * query or state hash returns them. Footprints stay unkeyed: keys with equal hashes there only interfere.
+ */
 export interface HashKey {
   readonly lo: number
   readonly hi: number

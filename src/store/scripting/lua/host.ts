@@ -44,7 +44,12 @@ export interface ScriptInput {
 const NO_COMMAND = Buffer.from('-ERR Please specify at least one argument for this redis lib call\r\n')
 const WRONG_ARGUMENT = Buffer.from('-ERR Lua redis lib command arguments must be strings or integers\r\n')
 
-/** The functions that scripts call outside of Lua: commands, and the libraries that Redis implements in C. */
+/**
+ * The functions that scripts call outside of Lua: commands, and the libraries that Redis implements in C.
+ *
+ * Written in Lua, those would cost dozens of steps per byte. Each function charges for every value and byte, keeps
+ * nested data on the Lua stack instead of recursing, and never catches an exception.
+ */
 export class ScriptHost {
   readonly memory: LuaMemory = new LuaMemory((L, number) => {
     this.stack.L = L

@@ -101,6 +101,10 @@ export async function compileLua(): Promise<void> {
 /**
  * A Lua instance with its memory, which charges its steps and its heap to an account. {@link restore} resets the memory
  * whatever ran before, so a script sees the same addresses and is charged the same on every replica.
+ *
+ * No allocation fails in a way that Lua could see: either the host grants it, or the meter ends the script. So the
+ * allowance decides whether a script ends, but not what it does. The heap never shrinks during a run, so uncollected
+ * garbage counts.
  */
 export class LuaMemory {
   lua!: LuaExports
@@ -155,7 +159,12 @@ export class LuaMemory {
     return { data: copy(0, STACK_BOTTOM), heap: copy(STACK_TOP, this.#heapEnd) }
   }
 
-  /** Begins a run: resets the memory to the snapshot. Only the regions that were used are written. */
+  /**
+   * Begins a run: resets the memory to the snapshot. Only the regions that were used are written.
+   *
+   * That includes the free end of the heap. A finer high-water mark would not be safe, because the meter can stop a
+   * script inside `malloc`, before the mark is updated.
+   */
   restore({ data, heap }: MemorySnapshot, account: Account): void {
     const [usedEnd, end] = [this.#heapEnd, STACK_TOP + heap.length]
     this.#growTo(end + HEAP_PORTION)

@@ -9,7 +9,11 @@ import { ask, Refusal } from './stream.ts'
 /** The page size of the key list. */
 const SHOWN = 50
 
-/** The polling interval, which bounds the cost of an open page regardless of the write rate. */
+/**
+ * The polling interval, which bounds the cost of an open page regardless of the write rate.
+ *
+ * The cost of a watch would grow with that rate. The reads are stale, so they need no quorum.
+ */
 const READ_MS = 1000
 
 /** A larger response indicates large values; from then on only keys are fetched. */

@@ -9,7 +9,13 @@ import { readKeys, showWritten, startKeys } from './keys.ts'
 import { showHealth } from './metrics.ts'
 import { follow, hasSecret, signIn, signOut } from './stream.ts'
 
-/** The dashboard: the state of the cluster as seen by the replica that serves the page. */
+/**
+ * The dashboard: the state of the cluster as seen by the replica that serves the page.
+ *
+ * The page holds no data, so it needs no authentication. It cannot query other members, which are other origins and
+ * would need the secret too, so their state comes over the peer links. Keys and values are untrusted: render them as
+ * text, never as HTML.
+ */
 
 const MAX_RECENT_KEYS = 6
 

@@ -1,4 +1,4 @@
-/** What happens to the writes in flight when a replica gives up its clients, or a client its replica (outages.md). */
+/** What happens to the writes in flight when a replica gives up its clients, or a client its replica. */
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { CLOSED, type SiteConnection } from '../../../support/sites/site-connection.ts'

@@ -159,7 +159,7 @@ test('addresses, the order of pairs, garbage collection and NaN are the same eve
   assert.is(end('return tostring(0/0) .. tostring(-(0/0))').reply, '$8\r\n-nan-nan\r\n')
 })
 
-test('charges and addresses are those that replicas agree on (docs/internals/store/scripts.md)', () => {
+test('charges and addresses are those that replicas agree on', () => {
   const known = { 'return 1': [18578, ':1'], 'return tostring({})': [19517, '$14 table: 0x738a0'] }
   for (const [program, expected] of Object.entries(known)) {
     const { work, reply } = end(program)

@@ -1,4 +1,4 @@
-/** Real clients of a replica whose process is stopped (outages.md). */
+/** Real clients of a replica whose process is stopped. */
 import { createRequire } from 'node:module'
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'

@@ -1,4 +1,4 @@
-/** A member that is slow, not dead, gives up its clients and loses nothing (outages.md). */
+/** A member that is slow, not dead, gives up its clients and loses nothing. */
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'

@@ -1,4 +1,4 @@
-/** One threshold decides whether a gap is an outage, whatever its cause (outages.md). */
+/** One threshold decides whether a gap is an outage, whatever its cause. */
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import { Client } from '../../../server/redis/compatibility/conversation.ts'

@@ -12,7 +12,7 @@ const UNCHECKED = {
   to: 'finished',
 }
 
-/** Defects of reads without the log (protocol.md §7, reads.md). */
+/** Defects of reads without the log (protocol.md §7). */
 export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a quorum read counts one response too few',

@@ -11,7 +11,7 @@ function mutant(name: string, patch: Patch, detector = SLOW_LINKS): Mutant {
   return { name, patches: [patch], detector }
 }
 
-/** The rules for large batches (transport.md, Large batches). */
+/** The rules for large batches. */
 export const TRANSFERS: readonly Mutant[] = [
   mutant('transfer: large batches use the main connection', {
     file: TRANSFERS_FILE,

@@ -1,6 +1,6 @@
 import type { Mutant } from '../mutant.ts'
 
-/** Defects of allowances (execution.md, Allowances). */
+/** Defects of allowances. */
 export const ALLOWANCES: readonly Mutant[] = [
   {
     name: 'a write that exceeded its limit is applied by a duplicate',

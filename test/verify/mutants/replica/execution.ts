@@ -3,7 +3,7 @@ import type { Mutant } from '../mutant.ts'
 const REFERENCE = 'core/engine/reference.ts'
 
 /**
- * Defects of the order of execution, and of exactly once (protocol.md §6, sessions.md). Those of the order are in
+ * Defects of the order of execution, and of exactly once (protocol.md §6). Those of the order are in
  * the reference engine.
  */
 export const EXECUTION: readonly Mutant[] = [

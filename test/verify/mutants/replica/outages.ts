@@ -10,8 +10,7 @@ function mutant(name: string, file: string, from: string, to = '', test = FAILOV
 }
 
 /**
- * Defects by which an abandoned write returns, or a replica keeps clients that it cannot serve
- * (outages.md).
+ * Defects by which an abandoned write returns, or a replica keeps clients that it cannot serve.
  */
 export const OUTAGES: readonly Mutant[] = [
   mutant(

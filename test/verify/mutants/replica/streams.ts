@@ -17,7 +17,7 @@ function tested(name: string, file: string, patch: Patch): Mutant {
   return { name, patches: [patch], detector: { by: 'test', file } }
 }
 
-/** Defects of the order of one client's commands (reads.md, streams.md). */
+/** Defects of the order of one client's commands. */
 export const STREAM_RULES: readonly Mutant[] = [
   simulated('stream: a command of a session runs early', 'halts', {
     file: RULES,

@@ -3,7 +3,7 @@ import type { Mutant } from '../mutant.ts'
 const WATCHES = 'consensus/node/clients/watches/watches.ts'
 const detector = { by: 'test', file: 'consensus/node/clients/watches/watches.slow.test.ts' } as const
 
-/** Defects after which a client that watches keys misses a change, or sees a key go back (reads.md). */
+/** Defects after which a client that watches keys misses a change, or sees a key go back. */
 export const WATCHING: readonly Mutant[] = [
   {
     name: 'a watch token holds only the highest slots',

@@ -58,4 +58,4 @@ async function checkWithMutants(name: ModelName): Promise<void> {
 }
 
 if (process.env.MYPYVY) for (const name of MODEL_NAMES) await checkWithMutants(name)
-else console.log('skipped mypyvy: MYPYVY is not set; see proof/README.md')
+else console.log('skipped mypyvy: MYPYVY is not set; see docs/protocol.md §13')

@@ -10,7 +10,7 @@ export interface StreamCommand {
 }
 
 /**
- * Checks the rule of a stream (streams.md). No command is applied before each lower number has had its turn or was
+ * Checks the rule of a stream. No command is applied before each lower number has had its turn or was
  * abandoned. No write is applied once it was abandoned, or once a command with its number or a higher one was applied.
  *
  * @param commands in execution order

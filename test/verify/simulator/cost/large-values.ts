@@ -73,7 +73,7 @@ export function checkLargeValues(load: LargeValues): Promise<void> {
     hasEnded = true
     await Promise.all(clients)
     const stored = await Promise.all(healthy.map((site) => site.redis().call('EXISTS', ...accepted)))
-    // A write that has timed out is not proposed again if a fault makes it a no-op (outages.md).
+    // A write that has timed out is not proposed again if a fault makes it a no-op.
     const required = fault === 'none' ? accepted.length : acknowledged
     if (stored.some((keys) => typeof keys !== 'number' || keys < required || keys !== stored[0]))
       problems.push(`the sites have ${JSON.stringify(stored)} of ${accepted.length} values`)

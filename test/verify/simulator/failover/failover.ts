@@ -1,6 +1,6 @@
 /**
  * Clients without a session give up on their replica, and overwrite their keys elsewhere. No abandoned value may return
- * when that replica does (outages.md). Such a history would be linearizable, so no other check objects.
+ * when that replica does. Such a history would be linearizable, so no other check objects.
  */
 import { COMMAND_WORK } from '../../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'

@@ -1,6 +1,6 @@
 /**
  * A Redis client that resends a command whenever its connection closes, as ioredis does, must get a reply to a long
- * command. Otherwise it causes one outage after another (outages.md).
+ * command. Otherwise it causes one outage after another.
  */
 import { COMMAND_LIMITS } from '../../../../src/consensus/execution/allowance.ts'
 import { CLOSED } from '../../../support/sites/site-connection.ts'

@@ -91,6 +91,9 @@ export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 
  * issues tokens of the closed epoch until the client has read that to its end.
  *
  * Changes are retained only while a client is watching, or might be, as right after a start.
+ *
+ * A watch starts by asking for the current position, while the later writes of its client wait. A write that is sent
+ * after the response is in no replica's position, so any replica can give it.
  */
 export class Watches implements TurnPart {
   readonly #options: WatchesOptions

@@ -1,4 +1,4 @@
-/** Keeps a write that its client has given up from taking effect later (outages.md). */
+/** Keeps a write that its client has given up from taking effect later (architecture.md, Outages). */
 import { ErrorCode } from '../../../../../core/base/errors.ts'
 import { groupSize } from '../../../../execution/groups.ts'
 import type { Entry } from '../groups/entry.ts'

@@ -19,6 +19,10 @@ interface ContendedKey {
 /**
  * The contended keys, as the lower lanes of their hashes. A key is contended from its first conflict on, until no other
  * site has written it for {@link CONTENDED_MS}. The end cannot depend on conflicts, because forwarding prevents them.
+ *
+ * A conflict is a new batch that finds an unexecuted write of the key by another site, or an own instance that has met
+ * an unknown one. This site's forwarded writes execute in another row, but do not count. After a fallback, a batch may
+ * still conflict with its own late copy.
  */
 export class Contention {
   readonly #keys = new Map<number, ContendedKey>()

@@ -44,9 +44,9 @@ interface Forwarded {
 }
 
 /**
- * Sends batches to another member, which proposes them (forwarding.md). The batches form a chain, so they
- * execute in order and at most once, however many copies are proposed. If the target fails or loses a batch, this
- * replica proposes its own copies. It builds the results when it executes the first copy, in whichever row.
+ * Sends batches to another member, which proposes them (architecture.md, Conflicts and forwarding). The batches form a
+ * chain, so they execute in order and at most once, however many copies are proposed. If the target fails or loses a
+ * batch, this replica proposes its own copies. It builds the results when it executes the first copy, in whichever row.
  */
 export class Forwarder implements ForwardListener {
   /** The keys of the batches in flight. */

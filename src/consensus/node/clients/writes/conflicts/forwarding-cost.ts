@@ -95,7 +95,12 @@ export interface Health {
   readonly isDiskHung: boolean
 }
 
-/** The cost of this member as a target: the sum, over all sites, of the latency of a write that they forward here. */
+/**
+ * The cost of this member as a target: the sum, over all sites, of the latency of a write that they forward here.
+ *
+ * Each latency is the round trip to this member, its round trip to the nearest majority, and the delay of its own disk
+ * and event loop. Slow members of its quorum are not included.
+ */
 export class ForwardingCost {
   readonly #peers: PeersView
   readonly #links: readonly LinkHistory[]

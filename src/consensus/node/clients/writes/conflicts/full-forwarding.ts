@@ -12,8 +12,11 @@ const AFTERMATH_MS = 2500
 const MIN_COMMANDS = 32
 
 /**
- * Decides at the target when the other members forward all their writes (forwarding.md). That
- * pays if commands wait longer for their dependencies, in sum, than their detours through the target would take.
+ * Decides at the target when the other members forward all their writes (architecture.md, Conflicts and forwarding).
+ * That pays if commands wait longer for their dependencies, in sum, than their detours through the target would take.
+ *
+ * The target decides for all, because a site that proposes its own writes keeps the gain, while its conflicts delay the
+ * others.
  */
 export class FullForwarding {
   /** When full forwarding ends, in ms. */

@@ -35,8 +35,9 @@ export interface SteeringOptions {
 }
 
 /**
- * Decides which keys are steered, and to which member (forwarding.md). Each member announces its cost, and
- * the member with the lowest one is the target. There is no election: replicas that disagree only lose speed.
+ * Decides which keys are steered, and to which member (architecture.md, Conflicts and forwarding). Each member
+ * announces its cost, and the member with the lowest one is the target. There is no election: replicas that disagree
+ * only lose speed.
  */
 export class Steering implements TurnPart {
   readonly contention = new Contention()

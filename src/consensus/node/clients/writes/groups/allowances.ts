@@ -77,7 +77,12 @@ export class AttemptAllowances {
     return allowance
   }
 
-  /** Allows only a small reply while the memory budget has no room for a large one. */
+  /**
+   * Allows only a small reply while the memory budget has no room for a large one.
+   *
+   * The allowance is part of the batch, so all replicas halt the group at the same command. Its resend waits for a
+   * reservation.
+   */
   #limitReply(): void {
     const { hasReplyRoom, smallBytes } = this.#memory
     if (hasReplyRoom || this.#allowance.reply <= smallBytes) return

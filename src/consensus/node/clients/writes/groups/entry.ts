@@ -65,7 +65,7 @@ export class Entry {
     return this.key !== null || (this.waiters.length > 0 && this.requester.account?.isClosed !== true)
   }
 
-  /** Whether no client awaits the group any more, so that no further attempt may leave (outages.md). */
+  /** Whether no client awaits the group any more, so that no further attempt may leave (architecture.md, Outages). */
   get isAbandoned(): boolean {
     return this.waiters.length === 0 || this.requester.account?.hasLeft === true
   }

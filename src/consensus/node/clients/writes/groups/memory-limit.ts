@@ -216,7 +216,10 @@ export interface Grant {
   readonly bytes: number
   /** The most that any attempt would get now. A write that needs more fails with `memory_full`, and is not resent. */
   readonly room: number
-  /** A write that takes an element from a queue may get more than `room`, in an attempt of its own. */
+  /**
+   * A write that takes an element from a queue may get more than `room`, in an attempt of its own, so that the commands
+   * behind it cannot spend its grant.
+   */
   readonly hasMoveRoom?: true
 }
 
@@ -243,6 +246,8 @@ export interface GrowthGrants {
 /**
  * A client may owe this fraction of the reserve that is left. So any number of clients leave some for the next one. It
  * is less than one over the maximum number of members, all of which lend at the same time.
+ *
+ * The idea is that of the dynamic thresholds in shared-memory switches (Choudhury and Hahne, 1998).
  */
 const CREDIT = 1 / 16
 

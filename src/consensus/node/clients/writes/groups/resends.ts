@@ -31,10 +31,15 @@ export interface ResendsOptions {
 
 /**
  * Resends what is left of a halted group, and the groups behind it in its stream, and merges the results of all
- * attempts. Replicated state keeps the order (streams.md), so this class only avoids attempts that cannot run.
+ * attempts. Replicated state keeps the order (architecture.md, Streams), so this class only avoids attempts that cannot
+ * run.
  *
  * A group of which some commands have executed is never refused. If it cannot go on, its clients get the results so
  * far, and the status `deferred` for the rest.
+ *
+ * Each attempt that makes progress restarts the request timeout. If one in flight times out, the outcome of the whole
+ * group is unknown, and nothing more is resent. Each attempt is an instance of its own, in traces and for `restore
+ * --skip`.
  */
 export class Resends {
   /** The number of halts, by reason. */

@@ -10,9 +10,9 @@ const SESSION_SHARE = 1 / 4
 export const MAX_RESTING = 256
 
 /**
- * Lends streams (streams.md) to clients while they have groups in flight, and then reuses them. All groups of a
- * stream interfere, so its next client would wait at every member that has yet to receive a large group of the previous
- * one. A stream therefore rests after a large group.
+ * Lends streams (architecture.md, Streams) to clients while they have groups in flight, and then reuses them. All
+ * groups of a stream interfere, so its next client would wait at every member that has yet to receive a large group of
+ * the previous one. A stream therefore rests after a large group.
  */
 export class StreamPool {
   readonly #newChain: () => number
