@@ -11,7 +11,7 @@ const MAX = 120
 /** Generated; each row of their tables is one line. */
 const TABLES = /^docs\/(errors\.md$|reference\/)/
 /** Generated benchmark results; the length of their rows depends on the figures. */
-const RESULTS = /^<!-- results -->$.*?^<!-- end of results -->$/gms
+const RESULTS = /^<!-- (\w+ )?results -->$.*?^<!-- end of \1results -->$/gms
 const root = join(dirname(fileURLToPath(import.meta.url)), '..')
 
 const given = process.argv.slice(2)

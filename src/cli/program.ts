@@ -78,7 +78,7 @@ const AFTER_HELP = `
 Run \`epaxos COMMAND --help\` for details of a command.
 
 Documentation, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
-  command-line.md     keys, the prompt, and commands under a lock
+  client.md           the client library, and the command line
   start.md            a three-machine cluster, step by step
   deploy.md           systemd, containers, proxies, Prometheus and Grafana
   kubernetes.md       the Helm chart

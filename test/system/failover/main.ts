@@ -14,7 +14,7 @@ import { installPackages } from '../../support/npm.ts'
 import { IN_PID_NAMESPACE, isAvailable } from '../../support/requirements.ts'
 import { EVENTS } from './events.ts'
 import { type Trial, violationsOf } from './outcome.ts'
-import { CLIENTS_ROOT, PAGE, SHARDS_PAGE } from './recipes.ts'
+import { CLIENTS_ROOT, ROOT, SHARDS_PAGE } from './recipes.ts'
 import { SCENARIOS } from './scenarios.ts'
 import { LOST_SHARD, SHARD_EVENTS, SHARDED, violationsOfLostShard } from './shards.ts'
 import { scenarioTableOf, tablesOf } from './table.ts'
@@ -47,8 +47,10 @@ const parts = [tablesOf(comparisons.flatMap(({ outcomes }) => outcomes)), scenar
 const results = `\n${parts.filter((part) => part !== '').join('\n\n')}\n`
 console.log(results)
 if (values.write) {
-  const between = /(?<=<!-- results -->).*(?=<!-- end of results -->)/s
-  const page = values.shards ? SHARDS_PAGE : PAGE
+  const [page, marker] = values.shards
+    ? [SHARDS_PAGE, 'results']
+    : [join(ROOT, 'docs/benchmarks.md'), 'failover results']
+  const between = new RegExp(`(?<=<!-- ${marker} -->).*(?=<!-- end of ${marker} -->)`, 's')
   writeFileSync(page, readFileSync(page, 'utf8').replace(between, `\n${results}\n`))
 }
 for (const failure of failures) console.log(`FAILED  ${failure}`)

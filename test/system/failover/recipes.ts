@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { blocksOf } from '../../project/docs/page.ts'
 
 export const ROOT = join(import.meta.dirname, '../../..')
-export const PAGE = join(ROOT, 'docs/failover.md')
+const PAGE = join(ROOT, 'docs/failover.md')
 export const SHARDS_PAGE = join(ROOT, 'docs/shards.md')
 
 /** The root directory in which `.ci/install campaign` installs the clients that are not from npm. */
