@@ -29,11 +29,11 @@ const { name, version } = manifest
 const changed = output('git', 'status', '--porcelain')
 if (changed !== '') fail(`commit or remove this first:\n${changed}`)
 if (RELEASES[FORMAT_VERSION] === undefined) {
-  fail(`format ${FORMAT_VERSION} is not frozen: add it to RELEASES (docs/internals/formats.md)`)
+  fail(`format ${FORMAT_VERSION} is not frozen: add it to RELEASES (CONTRIBUTING.md)`)
 }
 for (const stored of ['backup', 'directories.tar.br']) {
   const file = `test/system/upgrade/format-${FORMAT_VERSION}.${stored}`
-  if (!existsSync(join(root, file))) fail(`${file} is missing: write it (docs/internals/formats.md)`)
+  if (!existsSync(join(root, file))) fail(`${file} is missing: write it (CONTRIBUTING.md)`)
 }
 const notes = notesOf(version)
 // Without flatc, `npm run check` would skip this step.

@@ -1,5 +1,9 @@
 // Builds the Lua interpreter from source, into src/store/scripting/lua/generated/lua-wasm.ts. With `--check` it only
-// compares, and exits with 1 if the committed file differs. README.md lists what it needs.
+// compares, and exits with 1 if the committed file differs. CONTRIBUTING.md lists what it needs.
+//
+// Lua is compiled here, with all changes in patches/. The C library (wasi-libc) and the compiler's runtime are Debian's
+// builds, whose sources `apt-get source` fetches. If a pinned file has left the mirrors, set DEBIAN_MIRROR to
+// archive.debian.org or to a snapshot: the URL of the directory that contains `pool`.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

@@ -8,10 +8,10 @@ import { requiring } from '../../support/requirements.ts'
 import { suite } from '../../support/suite.ts'
 import { blocksOf } from './page.ts'
 
-const test = suite('the first change of docs/architecture.md')
+const test = suite('the first change of CONTRIBUTING.md')
 const withGit = requiring(test, 'git')
 
-const PAGE = new URL('../../../docs/architecture.md', import.meta.url)
+const PAGE = new URL('../../../CONTRIBUTING.md', import.meta.url)
 
 /** What the page calls `N`: the format of the next release, whether or not an earlier change has introduced it. */
 const FORMAT = Math.max(...Object.keys(RELEASES).map(Number)) + 1

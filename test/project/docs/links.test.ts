@@ -10,7 +10,7 @@ const ROOT = join(import.meta.dirname, '../../..')
 const names = readdirSync(join(ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).filter((name) =>
   /\.md$/.test(name),
 )
-const outsideDocs = ['README.md', 'CONTRIBUTING.md']
+const outsideDocs = ['README.md', 'CONTRIBUTING.md', 'test/README.md', 'test/verify/mutants/rules.md']
 const pages = [...outsideDocs, ...names.map((name) => `docs/${name}`)]
 
 function read(path: string): string {

@@ -40,7 +40,7 @@ test('has the pinned syntax, and an older format knows only the commands that it
       assertPinned('syntax', version, pins)
     } else {
       const names = known.map(({ name }) => name).sort()
-      const remedy = 'a new command needs `since`, with a format that is not frozen: see docs/internals/formats.md'
+      const remedy = 'a new command needs `since`, with a format that is not frozen: see CONTRIBUTING.md'
       assert.equal(names, [...frozenIn('syntax', version).keys()].sort(), remedy)
     }
   }

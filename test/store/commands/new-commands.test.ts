@@ -19,7 +19,7 @@ for (const file of FILES) {
   test(`${file} has each of them`, () => {
     const text = readFileSync(new URL(`../../../${file}`, import.meta.url), 'utf8')
     const missing = NAMES.filter((name) => !new RegExp(patternOf(name), 'm').test(text))
-    assert.is(missing.length, 0, `${file} lacks ${missing.join(', ')}: see "A first change" in docs/architecture.md`)
+    assert.is(missing.length, 0, `${file} lacks ${missing.join(', ')}: see "A first change" in CONTRIBUTING.md`)
   })
 }
 

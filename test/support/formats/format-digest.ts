@@ -70,7 +70,7 @@ function assertSame(file: string, pins: readonly Pin[], state: { isFrozen: boole
     else if (current() !== text) faults.push(`${name} has changed`)
   }
   const remedy = state.isFrozen ? 'This version is frozen, so a change needs the next one' : 'Run `npm run digests`'
-  assert.is(faults.length, 0, `${faults.join(', ')} (${file}).\n${remedy}: see docs/internals/formats.md.`)
+  assert.is(faults.length, 0, `${faults.join(', ')} (${file}).\n${remedy}: see CONTRIBUTING.md.`)
 }
 
 function read(path: string): Map<string, string> {

@@ -3,6 +3,9 @@
  * [--server KIND] [--journal KIND] [--folder DIR] [--members]`. It uses real processes, sockets and disks, on loopback.
  * With `--members` the membership changes continuously. The histories of all rounds are kept in the directory. Exits
  * with 1 at the first violation.
+ *
+ * The machine determines the timing, so a seed does not repeat a run. kill -9 does not lose what the operating system
+ * has accepted, so this shows nothing about power loss. Faults last at most 4 s, and slow syncs need strace.
  */
 import { mkdirSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,6 +1,10 @@
 /**
  * Runs the recipes of docs/failover.md, or with `--shards` those of docs/shards.md, through every event. Exits with 1
  * if one breaks a promise.
+ *
+ * A trial is one system under one event, with all clients at once, in network namespaces with the addresses of the
+ * docs. `--only` is a regular expression for "SYSTEM EVENT", and `--write` rewrites the tables of the docs. The output
+ * of the processes is kept in build/failover.
  */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
@@ -30,7 +34,7 @@ const isSelected = (system: string, event: string) => new RegExp(values.only ?? 
 if (values.write && values.only !== undefined) throw new Error('invalid options: --write must run without --only')
 const missing = [...REQUIREMENTS, ...DELAY_PROGRAMS].filter((requirement) => !isAvailable(requirement))
 if (!existsSync(CLIENTS_ROOT)) missing.push('.ci/clients')
-if (missing.length > 0) throw new Error(`${missing.join(', ')} not found: see test/system/failover/README.md`)
+if (missing.length > 0) throw new Error(`${missing.join(', ')} not found: see test/README.md`)
 installPackages('test/server/redis/applications')
 
 const failures: string[] = []

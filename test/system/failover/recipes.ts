@@ -1,4 +1,15 @@
-/** The clients under test, and their settings in docs/failover.md and docs/shards.md. */
+/**
+ * The clients under test, and their settings in docs/failover.md and docs/shards.md.
+ *
+ * A recipe replaces the comment "The recipe goes here." in the client's program. That reads `PASSWORD`, `KEY` (its list
+ * or queue), `ROLE` (`writer`, `worker` or `newcomer`) and for TLS `CA` from its environment, and prints these lines:
+ *
+ * - `version VERSION`: the version of the library.
+ * - `added ID`: a write or a job was acknowledged. A writer appends to a list, which shows lost, repeated and late
+ *   writes.
+ * - `failed ID ERROR`: the call failed, and the program does not repeat it.
+ * - `done ID`: a worker has completed a job.
+ */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { blocksOf } from '../../project/docs/page.ts'

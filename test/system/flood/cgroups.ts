@@ -1,4 +1,7 @@
-/** Real cgroups for replicas. They are children of the cgroup of this process. */
+/**
+ * Real cgroups for replicas. They are children of the cgroup of this process. With v2, that one must already delegate
+ * the memory controller.
+ */
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 
 /** The default period of a CPU quota. */

@@ -1,4 +1,14 @@
-/** Floods three full replicas of 1 GiB each. README.md describes the options and the checks. */
+/**
+ * Floods three full replicas of 1 GiB each.
+ *
+ * Crowds of clients come in waves, also while one member is down and while it catches up. The flood fails if a replica
+ * dies or exceeds 1 GiB of anonymous memory, if a small client is not served twice within a minute of a wave, or if the
+ * replicas do not converge. It exits with 75 if it has met only known failures.
+ *
+ * `--minutes` is the approximate duration, and `--seed` repeats the waves of a run of the same duration. `--only` is a
+ * regular expression for the line of a crowd, and `--no-named` skips the fixed waves. `--no-cgroups` passes
+ * `--available-memory-bytes` instead. `--program` names the dist/cli/main.js of another build.
+ */
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { KNOWN_FAILURE } from '../../project/campaign/campaign.ts'

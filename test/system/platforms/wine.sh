@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs Node for Windows under Wine, on Debian 12. README.md lists what Wine cannot show.
+# Runs Node for Windows under Wine, on Debian 12. Wine cannot show how LMDB's files grow, NTFS after a power loss,
+# virus scanners that hold files open, timers of 15.6 ms, or `npm ci` itself.
 #   wine.sh install              installs Node and a Wine prefix into .ci/wine
 #   wine.sh packages CLONE       runs `npm ci` for Windows in a clone
 #   wine.sh node|npm LOG ARG...  runs the program, and appends its output to LOG: under Wine it cannot write to a pipe

@@ -57,7 +57,7 @@ export class Guest {
   static async boot(directory: string, packages: string): Promise<Guest> {
     const missing = [QEMU, 'mkfs.ext4', 'mkfs.xfs', 'mkfs.btrfs'].filter((program) => !isAvailable(program))
     if (!existsSync(INSTALLED)) missing.push("the guest's kernel")
-    if (missing.length > 0) throw new Error(`not found: ${missing.join(', ')}; see test/system/power/README.md`)
+    if (missing.length > 0) throw new Error(`not found: ${missing.join(', ')}; see test/README.md`)
 
     const root = join(directory, 'root')
     cpSync(join(INSTALLED, 'root'), root, { recursive: true })

@@ -1,4 +1,13 @@
-/** Cuts the power of disks under a real kernel, and fails their writes. README.md describes the cases and options. */
+/**
+ * Cuts the power of disks under a real kernel, and fails their writes.
+ *
+ * Replicas run in a QEMU guest whose disks this program serves. A cut rebuilds them with all that was flushed, and with
+ * none, all or random parts of the rest. `--cases` is a regular expression for CASE:FILE_SYSTEM:JOURNAL, and
+ * `--project` names another built clone. `EPAXOS_SEED` selects the cuts, but the guest's timing varies.
+ *
+ * The disk honours flushes and writes each sector atomically, which real hardware may not, and has no force unit
+ * access. A cut is followed by a new mount, not by a new boot.
+ */
 import { resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { freshSeed, Random } from '../../support/random.ts'

@@ -1,6 +1,9 @@
 /**
  * One node for Maelstrom, on stdin and stdout: `main.ts [--engine wasm|reference] [--request-timeout-ms N]`. Exits with
  * 0 when it is stopped, and with 1 when an invariant broke or a flag is invalid.
+ *
+ * It runs the production core, engine, execution and codec, and keeps nothing on disk: after a kill, the nodes that
+ * knew it ignore it. `cas` with `create_if_not_exists` is not supported. test/README.md has the commands.
  */
 import { parseArgs } from 'node:util'
 import { catchSignals } from '../../../src/cli/base/stop.ts'

@@ -1,4 +1,15 @@
-/** `npm run model-check`: see {@link HELP}. Exits with 1 if a property is violated. */
+/**
+ * `npm run model-check`: see {@link HELP}. Exits with 1 if a property is violated.
+ *
+ * Each state is checked against protocol.md §5. A violation is replayed on plain replicas before it is printed. The
+ * order of ballots distinguishes replicas, so there is no symmetry to use.
+ *
+ * Not covered:
+ * - How a replica asks for a missing batch: every Accept carries it, and no journal is cut.
+ * - How a learner copies the state before it becomes a member.
+ * - Further Nacks for a request that several ballots have overtaken; with up to two recoveries this changes nothing.
+ * - A collision of the 160-bit hashes by which local states are compared.
+ */
 import { readFileSync } from 'node:fs'
 import { HELP, type Options, readOptions } from './options.ts'
 import { replay } from './replay.ts'

@@ -48,7 +48,10 @@ export class TrackedReads {
     if (read !== undefined && !read.done && !read.responses.has(from)) read.responses.set(from, textOf(message))
   }
 
-  /** Throws if the state lacks what the read must see. */
+  /**
+   * Throws if the state lacks what the read must see. This is stricter than linearizability, and holds (protocol.md
+   * §7).
+   */
   completed(read: Read, executed: readonly string[]): void {
     const tracked = read as TrackedRead
     tracked.done = true

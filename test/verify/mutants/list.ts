@@ -1,3 +1,15 @@
+/**
+ * All mutants. These defects have none, because they change no outcome that a detector sees:
+ *
+ * - A checkpoint omits a MET that is being written. Every member that is up helps to write it again;
+ *   test/consensus/node/identity/incarnations.test.ts covers the other case.
+ * - A replica follows into a later epoch, and keeps the open instances of the checkpoint's sender. That is as if all
+ *   that the sender had received had reached it at that moment.
+ * - A later start leaves the links of the earlier one open. A new link of a peer replaces the old one anyway.
+ * - An AcceptOk does not check the vote ballot. No attempt survives a restart.
+ * - A recoverer leaves out its own conflicts. A second member of Q also knows the instances that may have committed
+ *   against the recovered one: n − f took part, and outside Q only f − 1 do not know the recovered one.
+ */
 import type { Mutant } from './mutant.ts'
 import { CONFORMANCE } from './protocol/conformance.ts'
 import { DURABILITY } from './protocol/durability.ts'

@@ -2,6 +2,10 @@
  * `npm run mutants [-- WORD… --minutes M --jobs N]`: runs the mutants, N at a time; the detector of each must kill it
  * within M minutes. Prints each result as it arrives, and exits with 1 unless all were killed. `--test FILE`, a path
  * below `test/`, `--search=FLAGS` or `--conform RUNS` replaces their detectors, to show what that one can find.
+ *
+ * Only a failing check kills a mutant: a changed transcript, a crash, a failed hook or a failed system call does not.
+ * For conformance, only a refusal by the model counts. Defects of the order of execution are put into the reference
+ * engine.
  */
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'

@@ -99,7 +99,10 @@ const VARIANTS = [
   (options: Options): Options => ({ ...options, conforms: true }),
 ]
 
-/** Most runs reach these paths. If this many seeds all miss one, the simulator is broken. */
+/**
+ * Most runs reach these paths. If this many seeds all miss one, the simulator is broken. A missed rare path is only
+ * reported. Only the core must reach each end of a recovery (test/core/protocol/recovery-ends.test.ts).
+ */
 const COMMON_PATHS = [
   ...['operations completed', 'fast', 'slow', 'recovered', 'restarts', 'checkpoints taken'],
   ...['serve', 'restart'].map(counterOf),

@@ -42,7 +42,14 @@ const LIVENESS_MS = 60_000
 /** The timeout for the final reads, and for the expiry of sessions. */
 const SETTLE_MS = 60_000
 
-/** One run of a whole cluster: a safety phase with faults, then everything must come to rest. */
+/**
+ * One run of a whole cluster: a safety phase with faults, then everything must come to rest.
+ *
+ * Other tests cover what a run does not reach:
+ * - Its states are too small for a keyspace to compact its records (test/store/keyspace/compaction.slow.test.ts).
+ * - Virtual time has no idle time, so heavy clients are never held back for a lag (test/system/flood).
+ * - No client watches changes (watches.slow.test.ts).
+ */
 export class Simulation {
   readonly #world: World
   readonly #clients: SimulatedClient[]

@@ -137,6 +137,8 @@ export function withStrings(options: Options): Options {
 /**
  * Adds clients of long keys and paged strings to the runs of {@link withStrings}. The limits of slow links and of
  * small disks are scaled to commands of a few bytes, so runs with those get none.
+ *
+ * The applications get none either. The strings have a few pages, so their trees stay shallow.
  */
 export function withLongStrings(options: Options): Options {
   const { seed, strings, network, space } = options

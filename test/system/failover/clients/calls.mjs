@@ -1,4 +1,4 @@
-/** What the JavaScript clients share. See ../README.md for their environment and output. */
+/** What the JavaScript clients share. See ../recipes.ts for their environment and output. */
 import { readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 

@@ -1,4 +1,4 @@
-"""What the Python clients share. See ../README.md for their environment and output."""
+"""What the Python clients share. See ../recipes.ts for their environment and output."""
 
 import itertools
 import os

@@ -1,4 +1,13 @@
-/** A wave of the flood in virtual time, on replicas with an eighth of the memory. ../README.md lists the checks. */
+/**
+ * A wave of the flood in virtual time, on replicas with an eighth of the memory.
+ *
+ * It fails if a prompt client is disconnected while its replica is within the budget and has not lagged, or if the
+ * replicas do not recover afterwards. Goodput and the delays of small clients are not checked.
+ *
+ * Unlike in the real flood, the replicas are not full, and only the accounts are checked, not the heap. Costs are
+ * constants, about ten times the real ones, and there is no garbage collection and no HTTP. Clients leave with a reset,
+ * which a replica notices sooner than an orderly close.
+ */
 import { COMMAND_LIMITS } from '../../../../src/consensus/execution/allowance.ts'
 import { GroupReader } from '../../../../src/consensus/execution/group-reader.ts'
 import { isWatch } from '../../../../src/consensus/execution/watch.ts'
@@ -21,7 +30,7 @@ const WAVE_MS = 5000
 const LAG_MS = 2000
 const SAMPLE_MS = 50
 
-/** After a wave, the replicas have this long to release everything, and to serve again. ../README.md says why. */
+/** After a wave, the replicas have this long to release everything, and to serve again. */
 const RECOVERY_MS = 25_000
 
 /** The cost of parsing a command, of executing it and of replying to it, each. A real replica is ten times as fast. */

@@ -1,4 +1,4 @@
-/** Runs simulated floods, and prints the figures of each as a line of JSON. ../README.md describes the options. */
+/** `main.ts [--seed N] [--seeds COUNT]` runs one simulated flood per seed, and prints its figures as a line of JSON. */
 import { parseArgs } from 'node:util'
 import { freshSeed } from '../../../support/random.ts'
 import { describe } from '../crowd.ts'

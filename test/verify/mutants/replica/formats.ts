@@ -40,7 +40,7 @@ function ignored(file: string, from: string, format: string, number = FORMAT_VER
 /** No release has frozen this format. */
 const NEXT_FORMAT = FORMAT_VERSION + 1
 
-/** A command that is added as docs/internals/formats.md says. */
+/** A command that is added as CONTRIBUTING.md says. */
 export const NEW_COMMAND: Patch = {
   file: 'store/commands/strings/strings.ts',
   from: '  append: {\n',
@@ -136,7 +136,7 @@ const OLDER_FORMAT: readonly Mutant[] = [
   }),
 ]
 
-/** Changes that work among equal binaries, but need a new format (docs/internals/formats.md). */
+/** Changes that work among equal binaries, but need a new format (CONTRIBUTING.md). */
 export const FORMATS: readonly Mutant[] = [
   unpinned('a new message', CODEC, {
     file: 'core/protocol/messages.ts',

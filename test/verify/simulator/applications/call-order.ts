@@ -46,7 +46,7 @@ interface Write {
 
 interface Read {
   readonly value: unknown
-  /** Whether a response was lost meanwhile, so that the read may have run twice. */
+  /** Whether a response was lost meanwhile, so that the read may have run twice. Such a read is not checked. */
   readonly mayBeRepeated?: boolean
 }
 

@@ -102,7 +102,7 @@ export class Messages implements Scenario {
     for (const { client } of this.#subscribers) client.close()
   }
 
-  /** Whether all scripts deliver their messages through the log. */
+  /** Whether all scripts deliver their messages through the log. Only then is the order of a key checked. */
   get #isLogged(): boolean {
     return this.#world.options.upgrades === undefined
   }

@@ -37,6 +37,10 @@ interface Pop {
 /**
  * Producers push jobs, and workers pop them. No job is delivered twice. A job may be lost only if its pop has one of
  * three exemptions: the replica died, the connection died with the reply on it, or the replica never had the result.
+ *
+ * A replica counts as dead whenever its process ends or is removed, however long after the pop. A put-back counts as
+ * applied when its batch executes, even if its session has expired. Jobs that are lost in that way, or whose replica
+ * never had the result, are only bounded by the number of pops without a reply.
  */
 export class Queues implements Scenario {
   readonly #world: World

@@ -23,7 +23,10 @@ type ServedRun = Pick<ReplicaRun, 'runner' | 'process' | 'machine' | 'onEnd'> & 
   readonly boot: Pick<Boot, 'id' | 'number' | 'address'>
 }
 
-/** The shipped servers for clients, in one process of a replica. */
+/**
+ * The shipped servers for clients, in one process of a replica. This class stands in for the HTTP server. There are no
+ * users, passwords or TLS, and sockets have no backpressure.
+ */
 export class Servers {
   /** Called with all that the Redis port writes to an open socket. */
   onRedisWrite: (bytes: Buffer) => void = () => {}

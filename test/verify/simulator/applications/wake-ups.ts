@@ -32,6 +32,8 @@ const KINDS: readonly Kind[] = [
 /**
  * At rest, what is added at one member wakes the clients that are blocked at all members, and a message that is
  * published at one member reaches the subscribers at all.
+ *
+ * Neither is checked during faults.
  */
 export class WakeUps implements Scenario {
   readonly #world: World

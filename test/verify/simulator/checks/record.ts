@@ -245,6 +245,7 @@ export class Record {
       unmarked = []
     }
     // A resend may end before the marker. An earlier attempt then identifies the command, unless that is ambiguous.
+    // If two open writes have the same bytes, it is not recorded, and the run may fail although the replicas are right.
     for (const [start, text] of unmarked) {
       const open = [...(this.#namesOf.get(text) ?? [])].filter((name) => this.#appliedAttempts({ name }).length === 0)
       if (open.length === 1) this.#add(open[0] as string, instance, start)

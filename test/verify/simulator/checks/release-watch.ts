@@ -30,6 +30,8 @@ type Method = (...args: unknown[]) => unknown
 /**
  * Stands between a replica and its state machine. It checks that the replica releases its state before it loads
  * another one, and reads nothing until that is loaded. It also makes loads slow, and makes them fail.
+ *
+ * The hints that the Redis port takes from the store (`localKeys`) are not checked for a released state.
  */
 export class ReleaseWatch {
   /** The machine for the replica. */

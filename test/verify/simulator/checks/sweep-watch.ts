@@ -83,6 +83,7 @@ export class SweepWatch {
       session.classify = (number, acknowledged) => {
         const status = judge(number, acknowledged)
         if (status === Status.applied && isTrusted()) this.#ages.used(`${id}#${number}`)
+        // A replica that had no memory for the result may respond with `gone` without a sweep.
         if (status === Status.gone && session.kept instanceof OmittedResult) this.#lost.resultsDropped.add(id)
         return status
       }

@@ -21,6 +21,9 @@ const MAX_ROUND_TRIP_MS = 400
  * A replica may refuse a request with `clock`, or stamp a write without the agreed time, only while clocks, links or
  * other members are faulty. Neither the start of the replica itself nor an epoch change is exempt. While a minority
  * of the clocks is slewed, the time is right or unknown.
+ *
+ * Links that lose or repeat frames, or have little bandwidth, count as faulty for the whole run. A read may always be
+ * stamped without the time.
  */
 export class TimeWatch {
   readonly #world: World

@@ -145,7 +145,10 @@ export class World {
     return executed.size === 1 && !this.replicas.some((replica) => this.#lingers(replica))
   }
 
-  /** Whether the replica was removed, is still running, and can learn that it is no longer needed. */
+  /**
+   * Whether the replica was removed, is still running, and can learn that it is no longer needed. It cannot if no
+   * replica that it reaches knows of the latest epoch.
+   */
   #lingers(replica: SimulatedReplica): boolean {
     // A replica that was never a member waits until it is added.
     if (replica.run === null || replica.directory.durableEpoch < 0 || this.members.includes(replica)) return false

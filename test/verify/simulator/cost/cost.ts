@@ -1,4 +1,7 @@
-/** Bounds the round trips and journal bytes of random pipelines, on three distant replicas without faults. */
+/**
+ * Bounds the round trips and journal bytes of random pipelines, on three distant replicas without faults. It does not
+ * cover a LAN, conflicts between clients, the memory limit, large replies or the first call of a script.
+ */
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
 import { encode } from '../applications/redis-client.ts'
 import { Violation } from '../checks/violation.ts'

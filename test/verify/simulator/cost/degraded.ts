@@ -12,7 +12,10 @@ const MAX_FACTOR = 1.25
 const HEALTHY_MS = 3000
 const MEASURED_MS = 6000
 
-/** The time that the members get to adapt. A link is known to flap only later, and then has a backoff. */
+/**
+ * The time that the members get to adapt. A link is known to flap only later, and then has a backoff. Latency is not
+ * checked meanwhile.
+ */
 const ADAPTING_MS = 6000
 const ADAPTING_TO_FLAPS_MS = 12_000
 const BACKOFF_MS = 32_000

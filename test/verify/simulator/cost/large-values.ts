@@ -1,4 +1,7 @@
-/** Checks that large values on slow links delay no small write, and that each crosses a link once. */
+/**
+ * Checks that large values on slow links delay no small write, and that each crosses a link once. Packet loss is
+ * modelled only as low bandwidth.
+ */
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { GroupResponse } from '../../../../src/consensus/node/base/requests.ts'
 import { LARGE_BATCH_BYTES } from '../../../../src/core/protocol/messages.ts'

@@ -1,6 +1,10 @@
 /**
  * Clients without a session give up on their replica, and overwrite their keys elsewhere. No abandoned value may return
  * when that replica does. Such a history would be linearizable, so no other check objects.
+ *
+ * The outage is the only fault, and clients submit to the replica directly; input that waits in sockets is tested on
+ * real processes. After a pause, a replica may hang up more than once. The guard against copies after a short pause,
+ * yielding and probation are tested in test/consensus/node/member.
  */
 import { COMMAND_WORK } from '../../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'

@@ -1,6 +1,8 @@
 /**
  * A Redis client that resends a command whenever its connection closes, as ioredis does, must get a reply to a long
  * command. Otherwise it causes one outage after another.
+ *
+ * The command is sent only while all replicas are ready. Its work is only counted, and precedes its real effects.
  */
 import { COMMAND_LIMITS } from '../../../../src/consensus/execution/allowance.ts'
 import { CLOSED } from '../../../support/sites/site-connection.ts'

@@ -337,7 +337,7 @@ export class Faults {
   #copyBack(replica: SimulatedReplica, forMs: number): boolean {
     const { operator } = this.#world
     if (!this.#mayCopy(replica)) return false
-    // No peer can refuse a copy of an only member, which decides alone (seed 2101924247).
+    // No peer can refuse a copy of an only member, which decides alone.
     const isRefused = (copy: Directory) => !copy.isAlone && operator.allKnowLater(replica, copy.refresh().starts)
     const backup = replica.backups.find(isRefused)
     if (backup === undefined || operator.choose(replica) !== replica.directory) return false
@@ -352,7 +352,7 @@ export class Faults {
   /**
    * Allows one copy at a time: two that are older than each other's last start would trust each other. Allows none if
    * all other replicas have lost their disks: a copy from before the bootstrap would bootstrap another cluster with
-   * them (seed 1220004111).
+   * them.
    */
   #mayCopy(replica: SimulatedReplica): boolean {
     if (replica.away || this.#isLast(replica) || !this.#world.operator.isBootstrapped) return false

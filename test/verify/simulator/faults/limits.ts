@@ -12,7 +12,10 @@ import type { World } from '../cluster/world.ts'
 import { type Options, stream } from '../options.ts'
 import { withBetterNetwork } from '../variants.ts'
 
-/** The small limits of one replica. They are lifted when the faults end, as an operator would raise them. */
+/**
+ * The small limits of one replica. They are lifted when the faults end, as an operator would raise them. So liveness
+ * and the last checks do not run under them.
+ */
 export interface ReplicaLimits {
   readonly commandLimits: CommandLimits
   readonly memoryLimitBytes: number

@@ -240,7 +240,8 @@ export class RunWatch {
         isMuted: () => this.#run.muted,
         sent: (to, messages, bytes, taken) => {
           const epoch = epochOf(bytes) as number
-          // The records that end an epoch are written even on a full disk: space is reserved for them.
+          // The records that end an epoch are written even on a full disk: space is reserved for them. So the replica
+          // has one more turn, also if it follows others into a later epoch.
           const isOver = this.#member?.executor?.closed === true || this.#followsMs === this.#world.time.now
           if (epoch !== GUEST_EPOCH && this.#run.space?.reportsFull && !isOver) {
             throw new Violation('Space', `${id} takes part although its disk is full`)

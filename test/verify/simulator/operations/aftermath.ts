@@ -102,6 +102,7 @@ export class Aftermath {
       if (world.failure !== null) return
     }
     // An earlier change may have completed first, so that the requested one has removed a member only now.
+    // No response is required if that has left the crashed members a half or more of the cluster.
     const { quorums } = epochs.membersOf(epochs.latest) ?? world.initialMembers
     if (world.members.filter((replica) => down.includes(replica)).length > quorums.replicas - quorums.slow) return
     throw new Violation('Liveness', `a majority responds to no client: ${world.state}`)

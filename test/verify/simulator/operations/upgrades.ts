@@ -5,7 +5,10 @@ import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
 import type { World } from '../cluster/world.ts'
 import { type Options, stream } from '../options.ts'
 
-/** Members run binaries of two versions, and the cluster version is raised to that of the later one. */
+/**
+ * Members run binaries of two versions, and the cluster version is raised to that of the later one. Both are the
+ * working tree, and differ in the version that they announce; test/system/upgrade runs real ones.
+ */
 export interface UpgradeOptions {
   /** The average time between two actions of the operator. */
   readonly everyMs: number

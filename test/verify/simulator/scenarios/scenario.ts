@@ -3,7 +3,7 @@ import { quietOptions } from '../cluster/quiet.ts'
 import type { Fault } from '../faults/fault-plan.ts'
 import type { Options } from '../options.ts'
 
-/** A simulation whose options and faults are written by hand. The seed only varies delays and the clients' commands. */
+/** A simulation whose options and faults are scripted. The seed only varies delays and the clients' commands. */
 export interface Scenario {
   readonly name: string
   readonly options: Options

@@ -1,4 +1,7 @@
-/** One member has a small volume or a slow link. The healthy majority must keep accepting the writes that fit. */
+/**
+ * One member has a small volume or a slow link. The healthy majority must keep accepting the writes that fit. There is
+ * no other fault, and files have no overhead; test/system/live/volumes uses real volumes.
+ */
 import { Violation } from '../checks/violation.ts'
 import { stream } from '../options.ts'
 import { MIB, VolumeCluster } from './volume-cluster.ts'

@@ -391,7 +391,10 @@ export class SimulatedClient {
     if (session === this.#session && this.#world.sweeps.has('expired', session.name)) this.#newSession()
   }
 
-  /** A response ends early at small limits, and if its results are large while the memory budget has no room. */
+  /**
+   * A response ends early at small limits, and if its results are large while the memory budget has no room. Whether
+   * that was necessary is not checked.
+   */
   get #mayBeDeferred(): boolean {
     return this.#world.options.limits !== undefined || budgetOf(this.#world).smallBytes !== undefined
   }
@@ -445,7 +448,10 @@ export class SimulatedClient {
     if (this.#readRandom.chance(this.#chases)) this.#chase(operation)
   }
 
-  /** Whether a command has no result because of the small limits of this run. */
+  /**
+   * Whether a command has no result because of the small limits of this run. Any command may be refused or lose its
+   * result there: a refused write must never be applied, but the need for the refusal is not checked.
+   */
   #isOverLimit(status: Status): boolean {
     return this.#world.options.limits !== undefined && OVER_LIMIT.has(status)
   }

@@ -44,7 +44,10 @@ const encoder = new TextEncoder()
 
 /**
  * The list machine with everything that the contract of `StateMachine` permits and the store does not do. It also
- * checks the promises that the contract makes to a machine. The README of the simulator lists both.
+ * checks the promises that the contract makes to a machine.
+ *
+ * It is slow and throws only while faults are injected. Its state is small, nothing in it expires, no client watches
+ * it, `close` is never called, and its initial state is not on the simulated disk: test/consensus/node covers these.
  */
 export class DemandingMachine implements Contract.StateMachine {
   readonly versioning: Contract.Versioning | undefined

@@ -124,7 +124,10 @@ export class LongStrings implements KeyWorkload {
     }
   }
 
-  /** Whether a replica may still be in an epoch of an older format. */
+  /**
+   * Whether a replica may still be in an epoch of an older format. The errors of that format are then accepted until
+   * the last reads.
+   */
   get #mayBeOld(): boolean {
     return this.#world.initialMembers.clusterVersion.format < SINCE
   }

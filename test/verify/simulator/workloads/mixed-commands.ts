@@ -21,7 +21,10 @@ import type { KeyWorkload, Step } from './string-clients.ts'
 const PREFIX = '~scrap'
 const KEYS = [0, 1, 2, 3].map((i) => `${PREFIX}${i}`)
 
-/** Random commands on few keys. In the end the replicas must have equal states, in which no key has a TTL. */
+/**
+ * Random commands on few keys. In the end the replicas must have equal states, in which no key has a TTL. No model
+ * checks their results.
+ */
 export class MixedCommands implements KeyWorkload {
   draw(random: Random, unique: string): Step {
     const count = random.chance(0.7) ? 1 : 2 + random.below(3)

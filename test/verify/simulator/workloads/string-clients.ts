@@ -161,7 +161,7 @@ export class StringClients {
     }
     const send = (): void => {
       if (hasResponse || this.#world.failure !== null) return
-      // Most replicas may be learners that are never added.
+      // The last reads go to members only, because most replicas may be learners that are never added.
       this.#send(step, responded, this.#world.members)
       this.#world.time.after(RETRY_MS, send)
     }

@@ -12,6 +12,9 @@ export const counterOf = (what: string) => `order.model: ${what}`
 /**
  * Stops the recording when `run` has ended, and replays each of its epochs as a run of `proof/order.model`.
  *
+ * Each epoch is a run of its own, so nothing checks how it follows the one before. Consensus is not replayed step by
+ * step: its decisions only have to keep the theorems that the model assumes. Only quorum reads are replayed.
+ *
  * @param counters gets how often each action was taken, and each rare case was reached
  * @throws {Nonconformance} if the model refuses a step; otherwise what `run` has thrown
  */

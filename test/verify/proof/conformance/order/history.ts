@@ -83,7 +83,13 @@ export class History {
     }
   }
 
-  /** Finds the newest checkpoint that has the restored contents, and is followed by the replayed journal. */
+  /**
+   * Finds the newest checkpoint that has the restored contents, and is followed by the replayed journal.
+   *
+   * The match is by executed and open instances; batches, states and restored dependencies are not compared. The model
+   * does not see the checkpoint store, so a restart may use an older checkpoint unnoticed, unless it falls behind an
+   * install.
+   */
   #restart(disk: Disk, life: Life, replayed: EventOf<'replay'> | undefined): void {
     const previous = disk.lives.at(-1) ?? life
     const offsetWith = (checkpoint?: Checkpoint) =>

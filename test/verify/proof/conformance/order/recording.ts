@@ -13,7 +13,10 @@ import { type Contents, type EventOf, type Executed, type Life, type ReadKeys, T
 export interface Driver {
   /** Names the disk of a core, among those of its row; undefined if the core is not observed. */
   diskOf(core: Core): string | undefined
-  /** Whether the epoch is closed by the time that this instance is marked as executed. */
+  /**
+   * Whether the epoch is closed by the time that this instance is marked as executed. The model only checks that all
+   * members close alike.
+   */
   hasClosed(core: Core, id: InstanceId): boolean
   /** Calls `served` when the driver serves a read that the core has released. By default that is at once. */
   onServed?(read: Read, served: () => void): void

@@ -247,7 +247,10 @@ export class Replay {
     )
   }
 
-  /** Each key of the command is a read of the model. Those that began together take effect at one moment. */
+  /**
+   * Each key of the command is a read of the model. Those that began together take effect at one moment. The model does
+   * not know the command, so it would not notice a key or a namespace that is not probed.
+   */
   confirm(_: number, { reads }: EventOf<'confirm'>): void {
     const moments = new Set<string>()
     for (const r of reads.map((read) => this.#meaning.readOf(read))) {

@@ -11,7 +11,10 @@ import { Recording } from './recording.ts'
 /** The model assumes that no disk is copied or corrupt. */
 export const UNMODELLED: readonly Fault['kind'][] = ['copyBeside', 'copyBack', 'corruptJournal', 'corruptCheckpoint']
 
-/** Records the members of a simulated cluster, up to the first fault that the model does not have. */
+/**
+ * Records the members of a simulated cluster, up to the first fault that the model does not have. Learners, and foreign
+ * and offline replicas, are left out.
+ */
 export function recordWorld(world: World): Recording {
   const members = new WeakMap<object, { readonly member: Member; readonly disk: string }>()
   const recording = new Recording({
