@@ -67,7 +67,10 @@ export class Failover {
   #closed = false
   #wake: () => void = () => {}
   #failback: Timer | undefined
-  /** The minimum time from a failover to the first attempt to fail back. */
+  /**
+   * The minimum time from a failover to the first attempt to fail back. Later attempts need not wait as long, because
+   * one that fails disturbs no request.
+   */
   #failbackMs = FAILBACK_MS
   /** When `current` was connected, and whether that was a failback. */
   #since = { ms: 0, isFailback: false }

@@ -189,6 +189,7 @@ export class Pipeline {
   /**
    * Fails the commands of an aborted signal. Those that certainly have not run are withdrawn, like refused ones. The
    * others keep their request numbers and are retried as usual, so that later writes still take effect after them.
+   * Withdrawing one would change the bytes under a number that a replica may know.
    */
   readonly #abort = (signal: AbortSignal): void => {
     const isAborted = ({ signals }: PendingCommand) => signals?.includes(signal) === true

@@ -6,6 +6,8 @@ import { BACKLOG } from '../consensus/transport/links.ts'
 /**
  * Calls `hangUp` at each outage (architecture.md, Outages), and closes the connections in the accept backlog, unread.
  * Returns a function that unsubscribes.
+ *
+ * Idle connections must close too, because their input may be in the kernel, or still on its way.
  */
 export function hangUpOnOutage(
   replica: Requests,

@@ -150,7 +150,10 @@ const MIN_TRIAL_WORK = 100_000
 /** The multiple that a write gets on credit. */
 const CREDIT_FACTOR = 6
 
-/** The trial and the credit grow with the limit only up to this one, in ns. Unlike a default, it is in the format. */
+/**
+ * The trial and the credit grow with the limit only up to this one, in ns, so that a raised limit does not make them an
+ * outage. Unlike a default, it is in the format.
+ */
 export const MAX_BASE_WORK = 325e6
 
 function trialWork(maxWork: number): number {

@@ -15,6 +15,8 @@ import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts
  * Whether a user with these roles may run the command or query `bytes[start, end)`. All authorization of store commands
  * is decided here. Unknown commands require unrestricted access.
  *
+ * The keys are parsed from the command, because its footprint has only their hashes.
+ *
  * @param users the current users: changing a user requires managing all of that user's roles
  * @param calls the JSON commands of the store, which compute the keys of a call
  * @throws EpaxosError with code `bad_command` or `too_large` for an invalid command

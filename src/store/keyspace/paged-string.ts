@@ -24,6 +24,8 @@ const newPage = new Uint8Array(PAGE_BYTES)
  *
  * Only a write of the whole value moves it back into its record. Listeners get no value, since each change would
  * otherwise copy the whole string.
+ *
+ * Writes of bytes page only a string above the largest whole value, so that watches keep getting all smaller ones.
  */
 export class PagedString {
   /** A writer may raise it, which appends zeros. */

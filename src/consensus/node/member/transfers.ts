@@ -63,7 +63,10 @@ class PeerTransfers {
   /** The offset up to which frames have arrived, and since when the next one has been on its way, in ms. */
   arrived = 0
   headSinceMs = 0
-  /** How long a frame is announced at the head of the queue. It grows until the frames of a slow link fit into it. */
+  /**
+   * How long a frame is announced at the head of the queue. It grows until the frames of a slow link fit into it; with
+   * a fixed limit, each attempt there would become a no-op.
+   */
   maxWaitMs = MAX_TRANSFER_MS
 }
 
