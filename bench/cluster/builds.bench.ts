@@ -8,6 +8,7 @@
  */
 
 import { pathToFileURL } from 'node:url'
+import { quantile } from '../../src/tools/planner/quantile.ts'
 import { installPackages } from '../../test/support/npm.ts'
 import { buildOf } from '../../test/system/upgrade/builds.ts'
 import { RELEASE_COMMITS } from '../../test/system/upgrade/commits.ts'
@@ -126,8 +127,7 @@ async function compareCpu(...clusters: Replicas[]): Promise<void> {
       const [own, other] = await measureBoth(CPU_PAIR_SECONDS)
       ratios.push((own as number) / (other as number))
     }
-    ratios.sort((a, b) => a - b)
-    const [low, middle, high] = [0.25, 0.5, 0.75].map((share) => ratios[share * (CPU_PAIRS - 1)]?.toFixed(3))
+    const [low, middle, high] = [0.25, 0.5, 0.75].map((share) => quantile(ratios, share).toFixed(3))
     console.log(`pipelines of ${pipeline}: ${middle} times the CPU time (quartiles ${low} and ${high})`)
   }
 }

@@ -15,6 +15,7 @@ import { freePortRange } from '../../src/cli/base/ports.ts'
 import { Connection } from '../../src/client/connection.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { putCommand } from '../../src/store/encoding/commands.ts'
+import { quantile } from '../../src/tools/planner/quantile.ts'
 import { sized } from '../harness/part.ts'
 import { printFigures } from '../harness/table.ts'
 
@@ -60,7 +61,7 @@ try {
     'ms to write one': measured.map(({ ms }) => ms).join(', '),
     'p50 / p99 / p99.9 ms without': quantiles(without),
     'p50 / p99 / p99.9 ms while one is written': quantiles(during),
-    'p99 ratio': round(quantile(during, 0.99) / quantile(without, 0.99)),
+    'p99 ratio': round(latencyAt(during, 0.99) / latencyAt(without, 0.99)),
     'longest turn, ms': round(longestMs),
     'excluding waits for a core': round(longestRunMs),
     'restart until ready, ms': await restart(),
@@ -145,13 +146,13 @@ async function paced(enough: number): Promise<Sample[]> {
   return samples
 }
 
-function quantile(samples: readonly Sample[], q: number): number {
-  const sorted = samples.map(({ ms }) => ms).sort((a, b) => a - b)
-  return sorted[Math.min(sorted.length - 1, Math.floor(q * sorted.length))] ?? Number.NaN
+function latencyAt(samples: readonly Sample[], q: number): number {
+  const latencies = samples.map(({ ms }) => ms)
+  return quantile(latencies, q)
 }
 
 function quantiles(samples: readonly Sample[]): string {
-  return [0.5, 0.99, 0.999].map((q) => round(quantile(samples, q))).join(' / ')
+  return [0.5, 0.99, 0.999].map((q) => round(latencyAt(samples, q))).join(' / ')
 }
 
 function round(value: number): number {

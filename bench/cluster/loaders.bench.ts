@@ -7,6 +7,7 @@
  */
 
 import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
+import { quantile } from '../../src/tools/planner/quantile.ts'
 import { TcpProxy } from '../../test/support/tcp-proxy.ts'
 import { Cgroup } from '../../test/system/flood/cgroups.ts'
 import { RedisClient } from '../../test/system/flood/small-clients.ts'
@@ -70,7 +71,7 @@ async function measure(title: string, port: number, load: Load): Promise<boolean
   const rate = Math.round((1000 * (keys - errors)) / (performance.now() - startMs))
   const missing = keys + 1 - Number((await small.ask(['dbsize'])).slice(1))
   small.close()
-  const p99 = latencies.sort((a, b) => a - b)[Math.floor(0.99 * latencies.length)]?.toFixed(0)
+  const p99 = quantile(latencies, 0.99).toFixed(0)
   console.log(
     `${title}: ${rate} keys/s, ${errors} errors, ${missing} missing; small: ${smallErrors} errors, p99 ${p99} ms`,
   )

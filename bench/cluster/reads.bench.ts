@@ -9,6 +9,7 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../../src/cli/bench/load.ts'
 import { Connection } from '../../src/client/connection.ts'
 import type { Consistency } from '../../src/consensus/codec/client-messages.ts'
+import { quantile } from '../../src/tools/planner/quantile.ts'
 import { sized } from '../harness/part.ts'
 import { startReplicas } from '../harness/replicas.ts'
 import { printTable } from '../harness/table.ts'
@@ -107,8 +108,8 @@ async function traces(): Promise<string> {
 }
 
 function median(measured: readonly Measured[], what: keyof Measured): number {
-  const values = measured.map((one) => one[what]).sort((a, b) => a - b)
-  return Number((values[values.length >> 1] ?? Number.NaN).toFixed(3))
+  const values = measured.map((one) => one[what])
+  return Number(quantile(values, 0.5).toFixed(3))
 }
 
 function ratio(

@@ -8,6 +8,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 import { type Client, connect } from '../../src/client/index.ts'
+import { quantile } from '../../src/tools/planner/quantile.ts'
 import { sized } from '../harness/part.ts'
 import { type Replicas, startReplicas } from '../harness/replicas.ts'
 
@@ -21,7 +22,7 @@ const clusters: Replicas[] = []
 const clients: Client[] = []
 
 const sum = (values: number[]) => values.reduce((a, b) => a + b, 0)
-const median = (values: number[]) => [...values].sort((a, b) => a - b)[values.length >> 1] as number
+const median = (values: number[]) => quantile(values, 0.5)
 
 /** The CPU time of all threads of a process, in ms. Unlike `stat`, `schedstat` is precise enough for one write. */
 function preciseCpuMs(pid: number): number {

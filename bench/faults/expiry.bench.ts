@@ -5,10 +5,12 @@
  * a client acquires a lock while another may still rely on it: until 200 ms before the end of its TTL, counted from
  * when the request was sent. Times are from this process's monotonic clock. Needs `faketime`.
  */
+
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { connect } from '../../src/client/index.ts'
+import { quantile } from '../../src/tools/planner/quantile.ts'
 import { Random } from '../../test/support/random.ts'
 import { RedisClient } from '../comparisons/drivers/redis.ts'
 import { isInstalled } from '../comparisons/drivers/server.ts'
@@ -98,9 +100,7 @@ const soonest = Math.min(...taken)
 console.log(`its clock was off by ${[...offsMs].join(', ')} ms`)
 console.log(`keys: ${leases.size}, each seen to expire at ${clients.length} replicas; not seen: ${missed}`)
 console.log(`earliest: ${(-early).toFixed(0)} ms after the expiry time; latest: ${latest.toFixed(0)} ms`)
-console.log(
-  `late: half ${late[late.length >> 1]?.toFixed(0)} ms, 99 % ${late[Math.floor(0.99 * late.length)]?.toFixed(0)} ms`,
-)
+console.log(`late: half ${quantile(late, 0.5).toFixed(0)} ms, 99 % ${quantile(late, 0.99).toFixed(0)} ms`)
 console.log(`locks taken: ${taken.length}, the soonest ${soonest.toFixed(0)} ms after the previous holder's TTL`)
 console.log(`writes that were refused or whose outcome is unknown: ${refused}`)
 const isRight = missed === 0 && early <= MAX_EARLY_MS && latest <= MAX_LATE_MS

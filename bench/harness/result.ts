@@ -2,6 +2,7 @@ import { execFileSync, type StdioOptions, spawnSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { availableParallelism, cpus, release, totalmem, type } from 'node:os'
 import { join } from 'node:path'
+import { quantile } from '../../src/tools/planner/quantile.ts'
 
 export const ROOT = join(import.meta.dirname, '../..')
 
@@ -71,13 +72,12 @@ export function round(value: number, digits = 3): number {
 
 /** Returns the median, or null if there are no values. */
 export function median(values: readonly number[]): number | null {
-  return [...values].sort((a, b) => a - b)[values.length >> 1] ?? null
+  return values.length === 0 ? null : quantile(values, 0.5)
 }
 
 /** Returns the median and the 99th percentile of latencies in ms; both are null if there are none. */
 export function percentiles(latencies: readonly number[]): Row {
-  const sorted = Float64Array.from(latencies).sort()
-  const at = (part: number) => (sorted.length === 0 ? null : round(sorted[Math.floor(part * sorted.length)] as number))
+  const at = (part: number) => (latencies.length === 0 ? null : round(quantile(latencies, part)))
   return { p50Ms: at(0.5), p99Ms: at(0.99) }
 }
 

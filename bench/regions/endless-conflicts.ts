@@ -1,7 +1,7 @@
 import { loadEngine } from '../../src/core/engine/load.ts'
 import { Epaxos } from '../../src/tools/planner/epaxos.ts'
 import { World } from '../../src/tools/planner/world.ts'
-import { median, type Row, round } from '../harness/result.ts'
+import { percentiles, type Row } from '../harness/result.ts'
 
 /** The mean interval between writes at each site, in an open loop. */
 const GAP_MS = 10
@@ -44,15 +44,14 @@ export async function endlessConflicts(
   for (const site of sites.keys()) world.after(world.longestMs + GAP_MS * world.random(), () => arrive(site))
   world.run(1000 * (WARM_UP_SECONDS + seconds) - 1)
   return tookMs.slice(WARM_UP_SECONDS).map((all, i) => {
-    const p99 = all.sort((a, b) => a - b)[Math.floor(0.99 * all.length)]
-    const middle = median(all)
+    const { p50Ms = null, p99Ms = null } = percentiles(all)
     return {
       sites: replicas,
       bound,
       seconds: i + 1,
       executed: all.length,
-      medianMs: middle === null ? null : round(middle),
-      p99Ms: p99 === undefined ? null : round(p99),
+      medianMs: p50Ms,
+      p99Ms,
     }
   })
 }

@@ -2,6 +2,7 @@
  * The grid of "EPaxos Revisited" (NSDI'21): `npm run bench -- skew` varies the skew of the keys and the share of writes
  * at five sites, and gives the distribution of the latency at each. Whole replicas run in virtual time.
  */
+import { quantile } from '../../src/tools/planner/quantile.ts'
 import { idealLeaderMs, runWorkload, zipf } from '../../test/support/sites/conflicts.ts'
 import { type Run, runPart } from '../harness/part.ts'
 import { type Row, round, type Tables } from '../harness/result.ts'
@@ -31,10 +32,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     const run = async () => {
       const workload = { keys: zipf(skew, KEYS), rate: RATE, durationMs, seed: 1, reads: 1 - percent / 100 }
       for (const [at, { ms, failed }] of (await runWorkload(roundTripMs, workload))(fromMs).entries()) {
-        const figures = PERCENTILES.map((share) => [
-          `p${share}Ms`,
-          round(ms[Math.floor((share * ms.length) / 100)] ?? 0),
-        ])
+        const figures = PERCENTILES.map((share) => [`p${share}Ms`, round(quantile(ms, share / 100) || 0)])
         distribution.push({ workload: name, site: sites[at], failed, ...Object.fromEntries(figures) })
       }
     }

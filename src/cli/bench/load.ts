@@ -256,16 +256,15 @@ export class CommandMaker {
 
 /**
  * Draws Zipf-distributed integers from 0 to `count - 1`: i has a probability proportional to 1 / (i + 1)^exponent. The
- * exponent is above 0 and below 1. (Gray et al., "Quickly generating billion-record synthetic databases", 1994; other
- * benchmarks use the same distribution.)
+ * exponent is at least 0 and below 1. A draw may be given its own uniform random number, from 0 to below 1. (Gray et
+ * al., "Quickly generating billion-record synthetic databases", 1994; other benchmarks use the same distribution.)
  */
-export function zipfian(count: number, exponent: number): () => number {
+export function zipfian(count: number, exponent: number): (part?: number) => number {
   const second = 0.5 ** exponent
   let sum = 0
   for (let i = 1; i <= count; i++) sum += i ** -exponent
   const eta = (1 - (2 / count) ** (1 - exponent)) / (1 - (1 + second) / sum)
-  return () => {
-    const part = Math.random()
+  return (part = Math.random()) => {
     if (part * sum < 1) return 0
     if (part * sum < 1 + second) return 1
     return Math.min(count - 1, Math.floor(count * (eta * part - eta + 1) ** (1 / (1 - exponent))))

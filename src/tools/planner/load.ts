@@ -1,3 +1,4 @@
+import { quantile } from './quantile.ts'
 import type { Protocol, World } from './world.ts'
 
 /** Each client waits for up to this long between two writes. */
@@ -67,7 +68,6 @@ export function measure(world: World, protocol: Protocol, { locations, clients, 
 
 /** In ms. */
 function latency(samples: number[]) {
-  samples.sort((a, b) => a - b)
-  const at = (part: number) => Math.round(10 * (samples[Math.floor(part * samples.length)] as number)) / 10
+  const at = (part: number) => Math.round(10 * quantile(samples, part)) / 10
   return { median: at(0.5), p99: at(0.99) }
 }

@@ -1,5 +1,7 @@
 /** The latency of `RawNode` across regions, in virtual time. Writes arrive at random times, whatever is pending. */
+
 import { loadEngine } from '../../../src/core/index.ts'
+import { quantile } from '../../../src/tools/planner/quantile.ts'
 import { Random } from '../../support/random.ts'
 import { idealLeaderMs } from '../../support/sites/conflicts.ts'
 import { FIVE_SITES_MS } from '../../support/sites/sites.ts'
@@ -46,8 +48,7 @@ export async function measureLatency(sites: number, rate: number, draw: Draw, du
     cluster.run((-1000 * Math.log(1 - random.next())) / rate / sites)
   }
   cluster.run(10_000)
-  for (const ms of latencies) ms.sort((a, b) => a - b)
-  const quantile = (share: number) => Math.max(...latencies.map((ms) => ms[Math.floor(share * (ms.length - 1))]!))
+  const worst = (share: number) => Math.max(...latencies.map((ms) => quantile(ms, share)))
   const leaderMs = mean(idealLeaderMs(roundTripMs))
-  return { meanMs: mean(latencies.map(mean)), p99Ms: quantile(0.99), maxMs: quantile(1), leaderMs }
+  return { meanMs: mean(latencies.map(mean)), p99Ms: worst(0.99), maxMs: worst(1), leaderMs }
 }

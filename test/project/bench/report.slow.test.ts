@@ -9,6 +9,7 @@ import { briefSummary } from '../../../bench/report/brief-summary.ts'
 import { drawChart, scaleOf, shown } from '../../../bench/report/chart.ts'
 import { reportPage } from '../../../bench/report/page.ts'
 import { drawRegions } from '../../../bench/report/regions-chart.ts'
+import { quantile } from '../../../src/tools/planner/quantile.ts'
 
 const test = suite('the report of the benchmarks')
 
@@ -145,6 +146,16 @@ test('the summary of the default run says if the fixed rate was not sustained', 
     'not sustained, 990 durable writes/s, median 4 ms, p99 9 ms, 3 failed.',
     'not sustained, 0 durable writes/s, none completed.',
   ])
+})
+
+test('a quantile is one of the values, in numeric order, and leaves them unsorted', () => {
+  const values = [30, 4, 200, 1]
+  assert.equal(
+    [0, 0.25, 0.5, 0.99, 1].map((share) => quantile(values, share)),
+    [1, 4, 30, 200, 200],
+  )
+  assert.equal(values, [30, 4, 200, 1])
+  assert.ok(Number.isNaN(quantile([], 0.5)))
 })
 
 test('the median is the middle one, and the edges are those to the last instance of each row', () => {

@@ -1,5 +1,7 @@
 /** Conflicts across regions in virtual time, beside an ideal leader: at the best site, without CPU or disk time. */
+import { zipfian } from '../../../src/cli/bench/load.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { quantile } from '../../../src/tools/planner/quantile.ts'
 import { withPausableCluster } from '../../consensus/node/pausable-cluster.ts'
 import { Random } from '../random.ts'
 import { Load } from './load.ts'
@@ -8,8 +10,8 @@ import { Load } from './load.ts'
 export type Keys = (random: Random, request: { site: number; sites: number; ms: number; count: number }) => string
 
 export function zipf(skew: number, keys: number): Keys {
-  const [from, to] = [0.5 ** (1 - skew), keys ** (1 - skew)]
-  return (random) => `k${Math.round((from + random.next() * (to - from)) ** (1 / (1 - skew)))}`
+  const rankOf = zipfian(keys, skew)
+  return (random) => `k${rankOf(random.next())}`
 }
 
 const own: Keys = (_, { count }) => `own${count}`
@@ -76,7 +78,7 @@ const sum = (values: readonly number[]) => values.reduce((a, b) => a + b, 0)
 /** Returns the latency of each site with a leader at the best one. */
 export function idealLeaderMs(roundTripMs: readonly (readonly number[])[]): number[] {
   return roundTripMs
-    .map((row) => row.map((ms) => ms + ([...row].sort((a, b) => a - b)[row.length >> 1] as number)))
+    .map((row) => row.map((ms) => ms + quantile(row, 0.5)))
     .reduce((best, row) => (sum(row) < sum(best) ? row : best))
 }
 
@@ -119,9 +121,7 @@ export async function compareWithLeader(
   const leaderMs = idealLeaderMs(roundTripMs)
   return (fromMs, toMs) => {
     const sites = latenciesOf(fromMs, toMs)
-    const p99s = sites.map(
-      ({ ms }, at) => (ms[Math.floor(0.99 * (ms.length - 1))] as number) / (leaderMs[at] as number),
-    )
+    const p99s = sites.map(({ ms }, at) => quantile(ms, 0.99) / (leaderMs[at] as number))
     return {
       mean: sum(sites.map(({ ms }) => sum(ms) / ms.length)) / sum(leaderMs),
       p99: Math.max(...p99s),

@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { quantile } from '../../../../src/tools/planner/quantile.ts'
 import { Random } from '../../../support/random.ts'
 import { type Site, withSites } from '../../../support/sites/sites.ts'
 import { encode, type RedisCommand } from '../../../verify/simulator/applications/redis-client.ts'
@@ -28,7 +29,7 @@ for (const reads of [0.5, 0.95]) {
           }
         }
         await Promise.all(times(200, caller))
-        return roundTrips.sort((a, b) => a - b)[0.9 * roundTrips.length] as number
+        return quantile(roundTrips, 0.9)
       }
       assertAtMost(Math.max(...(await Promise.all(sites.map(load)))), ONE_ROUND_TRIP, 'round trips of 9 in 10 calls')
     }))

@@ -4,6 +4,7 @@ import * as assert from 'uvu/assert'
 import { RedisClient } from '../../../../bench/comparisons/drivers/redis.ts'
 import { type Client, connect } from '../../../../src/client/index.ts'
 import { setCommand } from '../../../../src/store/encoding/string-commands.ts'
+import { quantile } from '../../../../src/tools/planner/quantile.ts'
 import { canRun } from '../../../support/requirements.ts'
 import { assertWithin } from '../../../support/time-limits.ts'
 import { volume } from '../../../support/volumes.ts'
@@ -34,8 +35,7 @@ async function latency(client: Client, isOver: () => boolean): Promise<number> {
     await client.increment('n')
     times.push(performance.now() - sinceMs)
   }
-  times.sort((a, b) => a - b)
-  return times[Math.floor(0.99 * times.length)] as number
+  return quantile(times, 0.99)
 }
 
 for (const [kind, ttl] of [

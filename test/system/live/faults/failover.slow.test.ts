@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { DEFAULT_TIMING } from '../../../../src/core/protocol/timing.ts'
+import { quantile } from '../../../../src/tools/planner/quantile.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { assertWithin, LONGEST_CALL_MS } from '../../../support/time-limits.ts'
 import { volume } from '../../../support/volumes.ts'
@@ -45,8 +46,8 @@ for (const [proposers, conflicts] of [
       const others = proposers.filter((id) => id !== victim)
       const waits = clients.waits(others, killedAt)
       const waitsBefore = clients.waits(others, 0, killedAt)
-      const usual = waitsBefore[waitsBefore.length >> 1] as number
-      const [median, longest] = [waits[waits.length >> 1] as number, waits.at(-1) as number]
+      const usual = quantile(waitsBefore, 0.5)
+      const [median, longest] = [quantile(waits, 0.5), quantile(waits, 1)]
       console.log(
         `${load}, seed ${seed}: ${victim} killed after ${before}, ` +
           `median ${usual.toFixed(1)} ms, then ${median.toFixed(1)} ms, longest ${longest.toFixed(0)} ms`,

@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import { type Client, connect } from '../../../../src/client/index.ts'
+import { quantile } from '../../../../src/tools/planner/quantile.ts'
 import { canRun } from '../../../support/requirements.ts'
 import { assertWithin, LONGEST_CALL_MS } from '../../../support/time-limits.ts'
 import { volume } from '../../../support/volumes.ts'
@@ -35,9 +36,8 @@ async function measure(clients: readonly Client[]): Promise<Waits> {
     }
   }
   await Promise.all(clients.flatMap((client, c) => Array.from({ length: LANES }, (_, i) => lane(client, `${c}.${i}`))))
-  waits.sort((a, b) => a - b)
   volume('puts beside a slow replica', waits.length)
-  return { max: waits[Math.floor(waits.length * 0.9)] as number, longest: waits.at(-1) as number }
+  return { max: quantile(waits, 0.9), longest: quantile(waits, 1) }
 }
 
 test('a replica that is stopped, or has a slow disk, does not slow what the others coordinate (scenario 23)', () =>

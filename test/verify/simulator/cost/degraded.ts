@@ -1,5 +1,7 @@
 /** Bounds the latency of a contended key while a member is slow or a link fails, and after the fault has ended. */
+
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
+import { quantile } from '../../../../src/tools/planner/quantile.ts'
 import { type PausableCluster, withPausableCluster } from '../../../consensus/node/pausable-cluster.ts'
 import { assertCounted, Load } from '../../../support/sites/load.ts'
 import { FIVE_SITES_MS } from '../../../support/sites/sites.ts'
@@ -64,7 +66,7 @@ export function checkDegraded(members: number, fault: Degradation): Promise<void
         const ms = load.latencies(
           ({ site, sentMs }) => site === one && sentMs > fromMs && sentMs < fromMs + MEASURED_MS,
         )
-        return Math.round(ms[ms.length >> 1] as number)
+        return Math.round(quantile(ms, 0.5))
       })
       const bestMs = Math.min(...targets.map((target) => routeMs(target, sites, members)))
       if (Math.max(...medians) <= MAX_FACTOR * bestMs) return

@@ -6,6 +6,7 @@ import type { GroupEnd } from '../../../../../src/consensus/node/clients/writes/
 import { splitBatch } from '../../../../../src/consensus/node/clients/writes/batches/splitting.ts'
 import { KeyCounts } from '../../../../../src/core/engine/key-counts.ts'
 import { putCommand } from '../../../../../src/store/encoding/commands.ts'
+import { quantile } from '../../../../../src/tools/planner/quantile.ts'
 import { freshSeed, Random } from '../../../../support/random.ts'
 
 const test = suite('batches by keys')
@@ -40,11 +41,7 @@ test('commands that conflict with nothing take one round trip, also beside those
   }
   await time.run(time.now + 5000)
   assert.is(done, TURNS * PER_TURN * replicas.length)
-  tookMs.sort((a, b) => a - b)
-  const [median, p99] = [0.5, 0.99].map((part) => tookMs[Math.floor(part * tookMs.length)] as number) as [
-    number,
-    number,
-  ]
+  const [median, p99] = [quantile(tookMs, 0.5), quantile(tookMs, 0.99)]
   assert.ok(median < 2.2 * LINK_MS && p99 < 5 * LINK_MS, `median ${median} ms, p99 ${p99} ms`)
 })
 

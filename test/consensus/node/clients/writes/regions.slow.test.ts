@@ -1,9 +1,11 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { zipfian } from '../../../../../src/cli/bench/load.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import { EVERYTHING } from '../../../../../src/core/engine/footprint.ts'
 import { incrementCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { quantile } from '../../../../../src/tools/planner/quantile.ts'
 import { Random } from '../../../../support/random.ts'
 import { compareWithLeader, KEYS } from '../../../../support/sites/conflicts.ts'
 import { assertCounted, Load } from '../../../../support/sites/load.ts'
@@ -27,9 +29,9 @@ function withLoad(body: (load: Load) => Promise<void>, forwarding = true): Promi
   return withPausableCluster(machine, 2000, (cluster) => body(new Load(cluster)), options)
 }
 
-function assertAtMost(latencies: readonly number[], quantile: number, maxMs: number, what: string): void {
-  const ms = latencies[Math.floor(quantile * (latencies.length - 1))] as number
-  assert.ok(ms <= maxMs, `${what}: quantile ${quantile} is ${ms} ms, above ${maxMs} ms`)
+function assertAtMost(latencies: readonly number[], share: number, maxMs: number, what: string): void {
+  const ms = quantile(latencies, share)
+  assert.ok(ms <= maxMs, `${what}: quantile ${share} is ${ms} ms, above ${maxMs} ms`)
 }
 
 for (const [clients, restMs] of [
@@ -82,7 +84,8 @@ test('a hot key that changes each second is nearly as fast as with a leader, fro
 /** Starts clients at each site whose keys follow Zipf's law: the frequency of a key is about inverse to its rank. */
 function startSkewed(load: Load, clients: number, keys: number, forMs: number): void {
   const random = new Random(2)
-  const key = () => `k${Math.round((2 * keys) ** random.next() / 2)}`
+  const rankOf = zipfian(keys, 0.999)
+  const key = () => `k${rankOf(random.next())}`
   for (const site of SITES) for (let i = 0; i < clients; i++) load.client(site, key, 100, forMs)
 }
 
