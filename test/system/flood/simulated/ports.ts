@@ -6,7 +6,7 @@ import {
   ResponseOutcome,
 } from '../../../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../../../src/consensus/codec/limits.ts'
-import type { ClientSocket } from '../../../../src/server/redis/connection/connection.ts'
+import type { ClientSocket } from '../../../../src/server/redis/connection/parts.ts'
 import type { Site } from '../../../support/sites/sites.ts'
 import type { Port } from '../requests.ts'
 import type { EventLoop } from './event-loop.ts'

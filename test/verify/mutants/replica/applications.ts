@@ -23,11 +23,11 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: '? null :',
   }),
   mutant('application: a pop is put back although its reply is sent', 'queues', {
-    file: 'server/redis/connection/connection.ts',
-    from: '    this.#pipeline.beginReplies(flight)',
+    file: 'server/redis/connection/replies.ts',
+    from: '    pipeline.beginReplies(flight)',
     to:
-      "    if (response?.outcome === 'done') group.putBack(response.results, this.#options.port.putBacks)\n" +
-      '    this.#pipeline.beginReplies(flight)',
+      "    if (response?.outcome === 'done') group.putBack(response.results, port.putBacks)\n" +
+      '    pipeline.beginReplies(flight)',
   }),
   mutant('application: the reads of a pipeline take effect in any order', 'reads', {
     file: 'server/redis/planning/group.ts',
