@@ -4,7 +4,7 @@ import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/
 import type { Requests } from '../../consensus/node/base/requests.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Accounts, Principal } from '../auth/accounts.ts'
-import type { HttpReply } from './exchange.ts'
+import type { HttpReply } from './reply.ts'
 import type { Head } from './request.ts'
 
 /** The paths that can be served without authentication: probes and metrics, never keys. */

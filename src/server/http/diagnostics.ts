@@ -10,8 +10,8 @@ import { ErrorCode } from '../../core/base/errors.ts'
 import { notConnectedTo } from '../../tools/dashboard/verdict.ts'
 import { type Packed, pack, type ReplicaStatus, type StreamEvent } from '../../tools/dashboard/wire.ts'
 import { builtPages } from './built-pages.ts'
-import { ContentType, type HttpReply } from './exchange.ts'
 import { accountFor, historiesOf, type InstancesRequest, PeerQueries } from './peer-queries.ts'
+import { ContentType, type HttpReply } from './reply.ts'
 
 const MAX_VIEWERS = 16
 

@@ -12,7 +12,6 @@ import { type Access, handleCors } from './access.ts'
 import { browseKey } from './browse-route.ts'
 import { callCollection } from './collection-routes.ts'
 import type { Diagnostics } from './diagnostics.ts'
-import { ContentType, type HttpReply } from './exchange.ts'
 import { type ParsedChange, parseChange } from './json.ts'
 import {
   callFunction,
@@ -27,6 +26,7 @@ import {
   watchOf,
 } from './key-routes.ts'
 import { instancesOf } from './peer-queries.ts'
+import { ContentType, type HttpReply } from './reply.ts'
 import {
   CLIENT_PATH,
   checkNoRead,

@@ -19,8 +19,10 @@ import { ERROR_MAPPINGS } from '../outcomes.ts'
 import { ShardMap } from '../shards.ts'
 import { CLIENT_SOCKET_OPTIONS, ClientWebSockets } from '../websocket/client-websockets.ts'
 import { Access } from './access.ts'
+import { HttpConnection } from './connection.ts'
+import { CountedRequest } from './counted-request.ts'
 import { Diagnostics } from './diagnostics.ts'
-import { CountedRequest, HttpConnection, HttpReply } from './exchange.ts'
+import { HttpReply } from './reply.ts'
 import {
   BadRequest,
   bad,

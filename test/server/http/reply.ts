@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { HttpConnection, HttpReply } from '../../../src/server/http/exchange.ts'
+import { HttpConnection } from '../../../src/server/http/connection.ts'
+import { HttpReply } from '../../../src/server/http/reply.ts'
 import { FakeRequests } from '../../support/clusters/fake-requests.ts'
 
 /** Wraps a request to a plain server of Node, for tests of how responses are sent. */
