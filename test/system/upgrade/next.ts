@@ -59,17 +59,17 @@ export const NEXT: readonly Patch[] = [
   },
   // Messages between replicas.
   {
-    file: 'consensus/node/member/outgoing.ts',
+    file: 'consensus/node/member/peer-frames.ts',
     from: 'frames = sealedFrames(parts, members.epoch, FRAME_BYTES)',
     to: 'frames = sealedFrames(parts.map((part) => turned(part, members)), members.epoch, FRAME_BYTES)',
   },
   {
-    file: 'consensus/node/member/outgoing.ts',
+    file: 'consensus/node/member/peer-frames.ts',
     from: 'decodeFrame(frame.content, members',
     to: 'decodeFrame(turned(frame.content, members), members',
   },
   {
-    file: 'consensus/node/member/outgoing.ts',
+    file: 'consensus/node/member/peer-frames.ts',
     from: 'function areSame(',
     to: `export function turned(bytes: Uint8Array, { clusterVersion }: Membership): Uint8Array {
   return clusterVersion.format >= ${NEXT_FORMAT} ? bytes.map((byte) => byte ^ 0xff) : bytes
@@ -85,7 +85,7 @@ function areSame(`,
   {
     file: 'consensus/node/member/transfers.ts',
     from: 'import { sealedFrames }',
-    to: "import { turned } from './outgoing.ts'\nimport { sealedFrames }",
+    to: "import { turned } from './peer-frames.ts'\nimport { sealedFrames }",
   },
   // Records, and the core in checkpoints.
   {

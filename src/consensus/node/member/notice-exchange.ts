@@ -6,7 +6,7 @@ import type { BroadcastListener, LossListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import { NoticeLog } from './notice-log.ts'
-import type { PeerFrames } from './outgoing.ts'
+import type { PeerFrames } from './peer-frames.ts'
 
 /** A peer that may lack something is asked for its status at this interval. */
 const ASK_MS = 100

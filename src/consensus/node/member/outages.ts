@@ -12,7 +12,7 @@ import type { Departures } from './departures.ts'
 import type { LongCommands } from './long-commands.ts'
 import type { MemberOptions } from './member-options.ts'
 import type { MemberStateView } from './member-state.ts'
-import type { PeerFrames } from './outgoing.ts'
+import type { PeerFrames } from './peer-frames.ts'
 
 /** A longer gap between two turns, apart from long work, means that the process was paused, as by SIGSTOP. */
 export const STALL_MS = 1000

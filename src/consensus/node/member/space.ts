@@ -1,7 +1,7 @@
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import { NEARLY_FULL } from '../limits/write-limits.ts'
-import type { JournalWriter } from './outgoing.ts'
+import type { JournalWriter } from './journal-writer.ts'
 
 /** The free space of a disk. Implementations: the real one in storage/space.ts, and the simulator's. */
 export interface Space {

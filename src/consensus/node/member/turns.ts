@@ -13,12 +13,14 @@ import type { OwnedRead } from '../clients/reads/read-groups.ts'
 import type { Reads } from '../clients/reads/reads.ts'
 import type { StaleReads } from '../clients/reads/stale-reads.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
+import type { DropCounter } from './drop-counter.ts'
 import type { EpochEnd } from './epoch-end.ts'
+import type { JournalWriter } from './journal-writer.ts'
 import type { LongCommands } from './long-commands.ts'
 import type { MemberOptions } from './member-options.ts'
 import type { MemberStateView } from './member-state.ts'
 import type { Outages } from './outages.ts'
-import type { DropCounter, JournalWriter, PeerFrames } from './outgoing.ts'
+import type { PeerFrames } from './peer-frames.ts'
 
 /** The most budgets that one turn gets. It then still ends well before peers suspect this replica. */
 const MAX_MERGED_BUDGETS = 8

@@ -1,77 +1,14 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
-import { decodeFrame, encodeMessage, encodeRecords } from '../../../core/codec/core.ts'
+import { decodeFrame, encodeMessage } from '../../../core/codec/core.ts'
 import { sealedFrames, unsealed } from '../../../core/codec/frame.ts'
-import type { DropReason, Effects } from '../../../core/protocol/effects.ts'
 import { type MemberInfo, type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import { type AnyMessage, hasBatch, isInstanceMessage, MessageType } from '../../../core/protocol/messages.ts'
 import { addVote, hasVote, type Votes } from '../../../core/protocol/quorums.ts'
-import type { MemberRecord } from '../../../core/protocol/records.ts'
 import { OUTAGE_MS } from '../../../core/protocol/timing.ts'
 import type { Clock } from '../../base/clock.ts'
-import type { Journal } from '../../storage/journal.ts'
-import type { LinkDrop, Transport } from '../../transport/transport.ts'
-import type { Logger } from '../base/logger.ts'
-import type { PartOptions } from '../base/turn-part.ts'
+import type { Transport } from '../../transport/transport.ts'
+import type { DropCounter } from './drop-counter.ts'
 import type { Transfers } from './transfers.ts'
-
-interface JournalWriterOptions extends Pick<PartOptions, 'core' | 'arm'> {
-  readonly members: Membership
-  /** Null for durability "memory": everything counts as durable at once. */
-  readonly journal: Journal | null
-}
-
-/** Appends records to the journal, one value per turn. */
-export class JournalWriter {
-  readonly #options: JournalWriterOptions
-  /** Rejects the promises that wait for the journal. */
-  readonly #waiting = new Set<(error: Error) => void>()
-  #closed = false
-  /** The bytes appended since the start. */
-  bytes = 0
-
-  constructor(options: JournalWriterOptions) {
-    this.#options = options
-  }
-
-  /** Whether appends become durable asynchronously. */
-  get isSlow(): boolean {
-    return this.#options.journal !== null
-  }
-
-  append({ records, number }: Effects): void {
-    if (records.length === 0) return
-    const { core, journal, members } = this.#options
-    if (journal === null) return core.durable(number)
-    const value = encodeRecords(records, members.clusterVersion)
-    this.bytes += value.length
-    const appended = journal.append(value)
-    if (appended !== number)
-      throw new EpaxosError(ErrorCode.storage, `unexpected journal entry number: expected ${number}, got ${appended}`)
-  }
-
-  /** Writes records about members; resolves with the number of their value when it is durable. */
-  write(records: readonly MemberRecord[]): Promise<number> {
-    if (this.#closed) return Promise.reject(CLOSED)
-    const { core, arm } = this.#options
-    const number = core.journalNow(records)
-    arm()
-    return new Promise((resolve, reject) => {
-      this.#waiting.add(reject)
-      core.afterDurable(number, () => {
-        this.#waiting.delete(reject)
-        resolve(number)
-      })
-    })
-  }
-
-  close(): void {
-    this.#closed = true
-    for (const reject of this.#waiting) reject(CLOSED)
-    this.#waiting.clear()
-  }
-}
-
-const CLOSED = new EpaxosError(ErrorCode.closed, 'the replica is closed')
 
 export interface PeerFramesOptions {
   readonly transport: Pick<Transport, 'send' | 'buffered'>
@@ -268,56 +205,4 @@ function areSame(parts: readonly Uint8Array[], others: readonly Uint8Array[]): b
 /** Whether the error was caused by a peer's bytes rather than by this replica. */
 export function isForeign(error: unknown): error is EpaxosError {
   return error instanceof EpaxosError && (error.code === ErrorCode.malformed || error.code === ErrorCode.tooLarge)
-}
-
-/** Why a frame from an admitted peer is dropped: a wrong checksum, another epoch, or an invalid message. */
-export type FrameDrop = 'corrupt' | 'epoch' | 'malformed'
-
-/**
- * Counts dropped messages and links by reason, and logs them with a rate limit, so that a flood of garbage does not
- * flood the log.
- */
-export class DropCounter {
-  readonly #logger: Logger
-  readonly #drops: Record<LinkDrop | FrameDrop, number> = {
-    connection: 0,
-    handshake: 0,
-    refused: 0,
-    link: 0,
-    corrupt: 0,
-    epoch: 0,
-    malformed: 0,
-  }
-  /** The core's drop count when it was last checked. */
-  #loggedOutOfRange = 0
-
-  constructor(logger: Logger) {
-    this.#logger = logger
-  }
-
-  /** The number of drops before the core. */
-  get count(): number {
-    return Object.values(this.#drops).reduce((sum, count) => sum + count, 0)
-  }
-
-  /** The drops before the core and in the core, by reason. Both drop messages of another epoch. */
-  all(byCore: Readonly<Record<DropReason, number>>): Readonly<Record<LinkDrop | FrameDrop | DropReason, number>> {
-    return { ...this.#drops, ...byCore, epoch: this.#drops.epoch + byCore.epoch }
-  }
-
-  add(reason: LinkDrop | FrameDrop, what: string): void {
-    this.#drops[reason]++
-    this.#log(what, this.count)
-  }
-
-  /** @param dropped the total number of messages that the core has dropped */
-  outOfRange(dropped: number): void {
-    if (dropped > this.#loggedOutOfRange) this.#log('a field of a message is out of range', dropped)
-    this.#loggedOutOfRange = dropped
-  }
-
-  #log(what: string, dropped: number): void {
-    if (dropped <= 100 || dropped % 1000 === 0)
-      this.#logger.warn({ what, dropped }, 'dropped a peer message or connection')
-  }
 }
