@@ -10,10 +10,10 @@ test('begins no ordinary checkpoint, even one that is due in the turn that close
   const world = await uniformCluster(3, { roundTripMs: 1, syncMs: 1 })
   const [zero, one] = world.replicas as [Replica, Replica]
   const { member } = (one.run as ReplicaRun).runner
-  const { core, executor, checkpointer } = member
-  const [receive, snapshot, [before]] = [member.receive.bind(member), core.snapshot.bind(core), core.committed]
+  const { core, executor, checkpointer, peerInput } = member
+  const [receive, snapshot, [before]] = [peerInput.receive.bind(peerInput), core.snapshot.bind(core), core.committed]
   let lateSnapshots = 0
-  member.receive = (...frame) => {
+  peerInput.receive = (...frame) => {
     const isIntact = receive(...frame)
     if (core.committed[0] !== before) checkpointer?.take().catch(() => {})
     return isIntact

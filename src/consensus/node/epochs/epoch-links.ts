@@ -60,7 +60,10 @@ export class EpochLinks {
   handlers(fail: (error: Error) => void): TransportHandlers {
     return {
       frame: guarded(fail, this.#receive.bind(this)),
-      receiving: guarded(fail, (from) => this.#node.linked.get(from) === true && this.#node.member?.receiving(from)),
+      receiving: guarded(
+        fail,
+        (from) => this.#node.linked.get(from) === true && this.#node.member?.peerInput.receiving(from),
+      ),
       handshakeState: () => this.#handshakeState,
       admit: (peer, claim, dialled, as) => this.#admit(peer, claim, dialled, as),
       refused: guarded(fail, this.#refused.bind(this)),
@@ -168,7 +171,7 @@ export class EpochLinks {
     this.#node.linked.set(peer, isPeer)
     this.#options.listeners.link.emit(peer, identity)
     this.#options.logger.info({ peer, epoch: identity.epoch }, 'connected to peer')
-    if (isPeer) return member?.linkUp(peer)
+    if (isPeer) return member?.peerInput.linkUp(peer)
     otherEpochs?.up(peer, this.#options.cluster.claims.get(peer) as Claim)
     joining?.up(peer)
     this.#options.reconfiguration.up(peer)
@@ -183,7 +186,7 @@ export class EpochLinks {
   #down(peer: number): void {
     const { member, otherEpochs, joining, isClosing } = this.#node
     this.#options.logger[isClosing ? 'info' : 'warn']({ peer }, 'disconnected from peer')
-    if (this.#node.linked.get(peer)) member?.linkDown(peer)
+    if (this.#node.linked.get(peer)) member?.peerInput.linkDown(peer)
     else {
       otherEpochs?.down(peer)
       joining?.down(peer)
@@ -195,7 +198,7 @@ export class EpochLinks {
     if (epochOf(bytes) === GUEST_EPOCH) return this.#receiveGuest(from, bytes)
     const { identity, member } = this.#node
     if (member === null || identity.members === null || rowOf(identity.members, from) < 0) return true
-    return member.receive(from, bytes)
+    return member.peerInput.receive(from, bytes)
   }
 
   #receiveGuest(from: number, bytes: Uint8Array): boolean {

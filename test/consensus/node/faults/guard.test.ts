@@ -67,7 +67,7 @@ const CASES: Record<string, (runner: EpochRunner, network: MemoryNetwork) => unk
   'an immediate': ({ member }) => member.options.clock.soon(raise),
   'a timer': ({ member }) => member.options.clock.after(1, raise),
   'a periodic timer': ({ member }) => member.options.clock.every(100, raise),
-  'a frame': ({ member }) => Object.assign(member, { receive: raise }),
+  'a frame': ({ member }) => Object.assign(member.peerInput, { receive: raise }),
   'a listener that throws while the member stops'({ member }) {
     member.options.clock.soon(() => {
       member.options.listeners.turn.add(raise)
@@ -75,7 +75,7 @@ const CASES: Record<string, (runner: EpochRunner, network: MemoryNetwork) => unk
     })
   },
   'a link that closes'({ member }, network) {
-    member.linkDown = raise
+    member.peerInput.linkDown = raise
     network.cut(0, 1)
   },
   'a sync of the journal'(runner) {
