@@ -13,20 +13,11 @@ import { JournalShare, type JournalShareOptions } from '../limits/journal-share.
 import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup-barrier.ts'
 import type { EpochStart } from './epoch-start.ts'
 import type { OpenInitialState } from './initial-state.ts'
+import { JournalTrimmer } from './journal-trimmer.ts'
+import { CheckpointPacing } from './pacing.ts'
 import { restoreCheckpoint } from './restore.ts'
-import { TURN_MS } from './slices.ts'
 import type { CheckpointLimits } from './write-checkpoint.ts'
 import { headerOf, type Piece, slicesOf } from './write-checkpoint.ts'
-
-/** The speedup for a checkpoint that a caller or a peer is waiting for. */
-const AWAITED_SPEEDUP = 4
-
-/** An unthrottled write rate, in bytes per ms. */
-const FULL_SPEED = Number.MAX_SAFE_INTEGER
-
-/** See {@link CheckpointLimits.retainedBytes}. */
-const RETAINED_PER_WRITTEN = 1 / 8
-const UNTHROTTLED_FROM = 1 / 8
 
 /**
  * A checkpoint is also due after this much execution, which a restart would repeat, but not before 1 ms per
@@ -38,20 +29,11 @@ const BYTES_PER_EXECUTION_MS = 8 << 10
 /** See {@link CheckpointLimits.minInstances}. */
 const BYTES_PER_INSTANCE = 1 << 10
 
-/** After a long command, one slice replaces those of the turns that the command has displaced, up to this many. */
-const MAX_MERGED_SLICES = 64
-
 /** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
 
 /** The interval between reports of a checkpoint that does not fit. It starts as soon as it fits. */
 const NO_SPACE_REPORT_MS = 60_000
-
-/** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Longer pauses take several. */
-const MAX_TIMER_MS = 500
-
-/** The interval between checks of how much of the journal the peers still need. */
-const TRIM_MS = 1000
 
 export interface CheckpointerOptions extends PartOptions, JournalShareOptions {
   readonly machine: MachineGate
@@ -87,29 +69,21 @@ interface CheckpointInProgress {
   readonly sinceMs: number
   /** The counters of the previous checkpoint, which apply again if this one is aborted. */
   readonly before: Point
-  /** The memory that the machine's snapshot took at its start. Delaying commands would not reduce it. */
-  readonly initialBytes: number
   readonly liveBytes: number
-  isAwaited: boolean
-  /** The bytes that the throttle has allowed up to `pacedMs`. */
-  allowedBytes: number
-  pacedMs: number
-  /** The last slice is still being written, or no slices remain. */
-  waits: boolean
-  /** Ends the current throttling pause; null if there is none. */
-  resume: (() => void) | null
+  readonly pacing: CheckpointPacing
 }
 
 /**
  * Takes checkpoints (protocol.md §10): a snapshot of the whole replica at a point between two components, written in
- * the background, one slice per turn. Once the checkpoint is complete and synced, the journal before that point is
- * trimmed, except for what a peer may still need.
+ * the background, one slice per turn ({@link CheckpointPacing}). Once the checkpoint is complete and synced, the
+ * journal before that point may be trimmed ({@link JournalTrimmer}).
  */
 export class Checkpointer implements TurnPart {
   readonly share: JournalShare
   readonly #options: CheckpointerOptions
   readonly #wanted = new CheckpointRequests()
   readonly #backupBarrier: BackupBarrier
+  readonly #trimmer: JournalTrimmer
   #writing: CheckpointInProgress | null = null
   /** The counters at the last checkpoint. */
   #point: Point = { bytes: 0, instances: 0, executionMs: 0 }
@@ -117,12 +91,6 @@ export class Checkpointer implements TurnPart {
   #dueShare: number
   /** The time spent on execution since the start, including the replay of the journal. */
   #executionMs = 0
-  /** Its value when no member last needed a batch from before the checkpoint. */
-  #unowedExecutionMs = 0
-  /** The longest uninterrupted execution since the last slice, in ms. */
-  #blockedMs = 0
-  /** The limits of the next slice. */
-  readonly #slice = { sliceBytes: 0, sliceMs: 0 }
   /** The size of the last checkpoint, and the logical size of the state in it. */
   #lastBytes = 0
   #lastLiveBytes = 0
@@ -130,10 +98,6 @@ export class Checkpointer implements TurnPart {
   #number = 0
   /** The newest checkpoint has no state. Until one has, a restart needs the journal of the previous epoch. */
   #lacksState = false
-  #trimmedTo = 0
-  #trimMs = 0
-  /** The first value with a batch that some member has not executed. */
-  #owedFrom = Number.POSITIVE_INFINITY
   #retryMs = 0
   /** When the last checkpoint will have been over for as long as it took. The count per KiB waits for that. */
   #restedMs = 0
@@ -153,6 +117,7 @@ export class Checkpointer implements TurnPart {
   constructor(options: CheckpointerOptions) {
     this.#options = options
     this.share = new JournalShare(options)
+    this.#trimmer = new JournalTrimmer(options, this.share)
     this.#dueShare = drawShare(options)
     this.#backupBarrier = new BackupBarrier({
       executor: options.executor,
@@ -198,7 +163,7 @@ export class Checkpointer implements TurnPart {
   /** Called with the time that each slice of execution took. It is measured, because a machine may report no work. */
   executed(ms: number): void {
     this.#executionMs += ms
-    if (ms > this.#blockedMs) this.#blockedMs = ms
+    this.#writing?.pacing.executed(ms)
   }
 
   get metrics(): Pick<Metrics, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes' | 'journalFull'> {
@@ -241,12 +206,7 @@ export class Checkpointer implements TurnPart {
 
   /** Speeds up the checkpoint in progress, because it is being waited for. */
   hasten(): void {
-    const writing = this.#writing
-    if (writing === null || writing.isAwaited) return
-    this.#allow(writing)
-    writing.isAwaited = true
-    // A large slice may have caused a pause of minutes.
-    if (writing.resume !== null) this.#resumeAfterThrottle(writing)
+    this.#writing?.pacing.hasten()
   }
 
   /**
@@ -278,7 +238,7 @@ export class Checkpointer implements TurnPart {
 
   /** The journal bytes retained only because a member has not executed them; updated every second. */
   get owedBytes(): number {
-    return this.#options.journal.bytesFrom(this.#owedFrom)
+    return this.#options.journal.bytesFrom(this.#trimmer.owedFrom)
   }
 
   /** Whether the backlog takes so much of the journal's share of the disk that it should be discarded. */
@@ -323,8 +283,8 @@ export class Checkpointer implements TurnPart {
   }
 
   poll(nowMs: number): void {
-    if (nowMs >= this.#trimMs) this.#trim(nowMs)
-    if (this.share.poll(nowMs, this.#lastBytes, this.#owedFrom)) this.hasten()
+    if (nowMs >= this.#trimmer.nextMs) this.#trim(nowMs)
+    if (this.share.poll(nowMs, this.#lastBytes, this.#trimmer.owedFrom)) this.hasten()
     if (this.hasWork || !this.#mayBegin || !this.#isGrown(nowMs)) return
     this.hasWork = true
     this.#options.arm()
@@ -334,20 +294,11 @@ export class Checkpointer implements TurnPart {
   background(): void {
     const writing = this.#writing
     if (writing === null) return
-    if (this.#pressure(writing) > UNTHROTTLED_FROM) writing.resume?.()
-    if (!writing.waits) this.#writeSlice(writing)
-    this.#options.executor.waitsForCheckpoint = this.#writing === writing && this.#pressure(writing) > 1
-  }
-
-  /** What the checkpoint retains, as a fraction of what it may retain. */
-  #pressure({ execution, initialBytes, writer }: CheckpointInProgress): number {
-    if (execution.stopped) return 0
-    const maxBytes = this.#options.limits.retainedBytes + RETAINED_PER_WRITTEN * writer.bytes
-    return (execution.waitingBytes - initialBytes) / maxBytes
+    if (writing.pacing.beginSlice()) this.#writeSlice(writing)
+    this.#options.executor.waitsForCheckpoint = this.#writing === writing && writing.pacing.pressure > 1
   }
 
   #writeSlice(writing: CheckpointInProgress): void {
-    this.#sizeSlice()
     let slice: Piece | undefined
     try {
       slice = writing.slices.next().value
@@ -356,57 +307,12 @@ export class Checkpointer implements TurnPart {
       return this.#giveUp(writing, error)
     }
     if (slice?.[1].length === 0) return this.#options.arm()
-    writing.waits = true
+    writing.pacing.waits = true
     if (slice === undefined) return this.#finish(writing)
     writing.writer.append(...slice).then(
-      () => this.#resumeAfterThrottle(writing),
+      () => writing.pacing.resumeAfterThrottle(),
       (error) => this.#giveUp(writing, error as Error),
     )
-  }
-
-  #sizeSlice(): void {
-    const { sliceBytes, sliceMs } = this.#options.limits
-    const slices = Math.min(Math.max(1, Math.floor(this.#blockedMs / TURN_MS)), MAX_MERGED_SLICES)
-    this.#blockedMs = 0
-    this.#slice.sliceBytes = slices * sliceBytes
-    this.#slice.sliceMs = slices * sliceMs
-  }
-
-  #resumeAfterThrottle(writing: CheckpointInProgress): void {
-    const { clock } = this.#options
-    this.#allow(writing)
-    const pauseMs = (writing.writer.bytes - 2 * this.#grownBytes - writing.allowedBytes) / this.#bytesPerMs(writing)
-    const resume = () => {
-      // A newer pause has replaced this one.
-      if (writing.resume !== resume) return
-      writing.resume = null
-      writing.waits = false
-      this.#options.arm()
-    }
-    writing.resume = resume
-    const wait = (ms: number) => {
-      if (ms <= MAX_TIMER_MS) clock.after(ms, resume)
-      else clock.after(MAX_TIMER_MS, () => this.#writing === writing && wait(ms - MAX_TIMER_MS))
-    }
-    if (pauseMs < 1 || this.#pressure(writing) > UNTHROTTLED_FROM) resume()
-    else wait(pauseMs)
-  }
-
-  /** Adds the bytes that the throttle has allowed since the last call. */
-  #allow(writing: CheckpointInProgress): void {
-    const nowMs = this.#options.clock.now()
-    writing.allowedBytes += (nowMs - writing.pacedMs) * this.#bytesPerMs(writing)
-    writing.pacedMs = nowMs
-  }
-
-  /**
-   * Without state on disk, this replica cannot bring any peer into its epoch. If the quorum depends on the waiting
-   * peers, no client is served until the checkpoint is written, so it is not throttled.
-   */
-  #bytesPerMs({ isAwaited }: CheckpointInProgress): number {
-    const { bytesPerMs } = this.#options.limits
-    if (!isAwaited) return bytesPerMs
-    return this.#lacksState || this.#isRepairing ? FULL_SPEED : AWAITED_SPEEDUP * bytesPerMs
   }
 
   /** Aborts the checkpoint in progress, because the disk needs the space, or the replica is outvoted or stopping. */
@@ -505,7 +411,7 @@ export class Checkpointer implements TurnPart {
 
   #begin(nowMs: number): void {
     const { core, executor, incarnations, identity, epochStart: start, journal, journalWriter } = this.#options
-    const { store, clock } = this.#options
+    const { store, clock, arm, limits } = this.#options
     const { clusterVersion } = identity.members
     const snapshot = core.snapshot()
     let execution: ExecutionSnapshot | undefined
@@ -526,26 +432,36 @@ export class Checkpointer implements TurnPart {
       core: snapshot,
       state: execution.sections,
     }
+    const pacing: CheckpointPacing = new CheckpointPacing(
+      {
+        clock,
+        arm,
+        limits,
+        writer,
+        execution,
+        grownBytes: () => this.#grownBytes,
+        // Without state on disk, this replica cannot bring any peer into its epoch. If the quorum depends on the
+        // waiting peers, no client is served until the checkpoint is written.
+        isUrgent: () => this.#lacksState || this.#isRepairing,
+        isInProgress: () => this.#writing?.pacing === pacing,
+      },
+      this.#wanted.any,
+      nowMs,
+    )
     this.#writing = {
       writer,
       number: journal.last,
       snapshot,
       execution,
-      slices: slicesOf(contents, this.#slice, clock),
+      slices: slicesOf(contents, pacing.slice, clock),
       sinceMs: nowMs,
       before: this.#point,
-      initialBytes: execution.waitingBytes,
       liveBytes: this.#liveBytes,
-      isAwaited: this.#wanted.any,
-      allowedBytes: 0,
-      pacedMs: nowMs,
-      waits: false,
-      resume: null,
+      pacing,
     }
     this.#wanted.begun()
     this.#dueShare = drawShare(this.#options)
     this.#point = { bytes: journalWriter.bytes, instances: executor.counts.instances, executionMs: this.#executionMs }
-    this.#blockedMs = 0
     this.#options.arm()
   }
 
@@ -591,20 +507,8 @@ export class Checkpointer implements TurnPart {
     this.#options.logger.error({ error: message }, 'failed to write checkpoint; keeping the previous one')
   }
 
-  /** A lagging member may need batches that exist only in this journal, however long it stays down. */
   #trim(nowMs: number): void {
-    const { core, journal, limits } = this.#options
-    this.#trimMs = nowMs + TRIM_MS
-    this.#owedFrom = core.oldestOwedValue
-    // A snapshot reads spilled batches, although they may have executed everywhere since it started.
-    const neededFrom = core.openSnapshots > 0 ? this.#trimmedTo + 1 : this.#options.neededByLearner()
-    const upTo = Math.min(this.#number, this.#owedFrom - 1, neededFrom - 1)
-    if (upTo > this.#trimmedTo) journal.trim(upTo + 1)
-    this.#trimmedTo = upTo
-    this.share.findLate(nowMs)
-    if (this.#owedFrom > this.#number) this.#unowedExecutionMs = this.#executionMs
-    const isSlow = this.#executionMs - this.#unowedExecutionMs > limits.longFactor * this.#dueExecutionMs
-    core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * this.#dueBytes ? this.#number : 0)
+    this.#trimmer.trim(nowMs, this.#number, this.#executionMs, this.#dueBytes, this.#dueExecutionMs)
   }
 }
 

@@ -47,7 +47,12 @@ export const INSTALLS: readonly Mutant[] = [
       {
         file: CHECKPOINTER,
         from: '    return this.#options.journal.cut(this.#number + 1)\n',
-        to: '    this.#trimmedTo = this.#number\n    this.#options.journal.trim(this.#number + 1)\n',
+        to: '    this.#trimmer.skipTo(this.#number)\n    this.#options.journal.trim(this.#number + 1)\n',
+      },
+      {
+        file: 'consensus/node/checkpoints/journal-trimmer.ts',
+        from: '  #trimmedTo = 0\n',
+        to: '  #trimmedTo = 0\n  skipTo(number: number) { this.#trimmedTo = number }\n',
       },
     ],
     detector: byRelay,

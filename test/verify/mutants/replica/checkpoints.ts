@@ -42,7 +42,9 @@ export const CHECKPOINTS: readonly Mutant[] = [
   },
   {
     name: 'the journal is deleted although a peer may need it',
-    patches: [{ file: CHECKPOINTER, from: 'this.#number, this.#owedFrom - 1,', to: 'this.#number,' }],
+    patches: [
+      { file: 'consensus/node/checkpoints/journal-trimmer.ts', from: 'number, this.owedFrom - 1,', to: 'number,' },
+    ],
     detector: byRelay,
   },
   {

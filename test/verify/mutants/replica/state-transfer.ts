@@ -22,8 +22,8 @@ export const STATE_TRANSFER: readonly Mutant[] = [
     name: 'a checkpoint that is needed waits for the end of a pause that began before',
     patches: [
       {
-        file: 'consensus/node/checkpoints/checkpointer.ts',
-        from: '    if (writing.resume !== null) this.#resumeAfterThrottle(writing)\n',
+        file: 'consensus/node/checkpoints/pacing.ts',
+        from: '    if (this.#resume !== null) this.resumeAfterThrottle()\n',
         to: '',
       },
     ],

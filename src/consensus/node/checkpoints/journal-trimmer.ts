@@ -1,0 +1,53 @@
+import type { JournalShare, JournalShareOptions } from '../limits/journal-share.ts'
+import type { CheckpointLimits } from './write-checkpoint.ts'
+
+/** The interval between checks of how much of the journal the peers still need. */
+const TRIM_MS = 1000
+
+interface TrimmerOptions extends Pick<JournalShareOptions, 'core' | 'journal' | 'neededByLearner'> {
+  readonly limits: Pick<CheckpointLimits, 'longFactor'>
+}
+
+/**
+ * Trims the journal up to the last checkpoint, except for what a peer may still need. A lagging member may need batches
+ * that exist only in this journal, however long it stays down.
+ */
+export class JournalTrimmer {
+  /** When the next {@link trim} is due, in ms. */
+  nextMs = 0
+  /** The first value with a batch that some member has not executed. */
+  owedFrom: number = Number.POSITIVE_INFINITY
+  readonly #options: TrimmerOptions
+  readonly #share: Pick<JournalShare, 'findLate'>
+  #trimmedTo = 0
+  /** The time spent on execution when no member last needed a batch from before the checkpoint. */
+  #unowedExecutionMs = 0
+
+  constructor(options: TrimmerOptions, share: Pick<JournalShare, 'findLate'>) {
+    this.#options = options
+    this.#share = share
+  }
+
+  /**
+   * Also leaves lagging members to a checkpoint once the journal is too long, or too slow to execute.
+   *
+   * @param number a restart does not need the journal up to this value
+   * @param executionMs the time spent on execution since the start
+   * @param dueBytes the growth of the journal at which a checkpoint is due
+   * @param dueExecutionMs the execution time after which one is due
+   */
+  trim(nowMs: number, number: number, executionMs: number, dueBytes: number, dueExecutionMs: number): void {
+    const { core, journal, limits } = this.#options
+    this.nextMs = nowMs + TRIM_MS
+    this.owedFrom = core.oldestOwedValue
+    // A snapshot reads spilled batches, although they may have executed everywhere since it started.
+    const neededFrom = core.openSnapshots > 0 ? this.#trimmedTo + 1 : this.#options.neededByLearner()
+    const upTo = Math.min(number, this.owedFrom - 1, neededFrom - 1)
+    if (upTo > this.#trimmedTo) journal.trim(upTo + 1)
+    this.#trimmedTo = upTo
+    this.#share.findLate(nowMs)
+    if (this.owedFrom > number) this.#unowedExecutionMs = executionMs
+    const isSlow = executionMs - this.#unowedExecutionMs > limits.longFactor * dueExecutionMs
+    core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * dueBytes ? number : 0)
+  }
+}
