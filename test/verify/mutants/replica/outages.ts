@@ -84,7 +84,7 @@ export const OUTAGES: readonly Mutant[] = [
   ),
   mutant(
     'outage: a forwarded batch that waited in a link is proposed',
-    `${MEMBER}/member.ts`,
+    `${MEMBER}/peer-input.ts`,
     'if (core.peers.of(row).outageMs > 0) return',
   ),
   mutant(
