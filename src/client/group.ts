@@ -11,6 +11,8 @@ export interface RequestMode {
   readonly min: string
   /** Marks a query (`Queries` in execution/machine.ts). Queries never share a group with other commands. */
   readonly query?: true
+  /** Marks a transaction. It may need the log, and would take the reads of one key in its group along. */
+  readonly transaction?: true
 }
 
 export const LOG: RequestMode = { consistency: 'log', min: '' }
@@ -143,8 +145,8 @@ export function* inGroups(entries: readonly PendingCommand[]): Iterable<readonly
 export function byConsistency(entries: readonly PendingCommand[]): Iterable<readonly PendingCommand[]> {
   const found = new Map<string, PendingCommand[]>()
   for (const entry of entries) {
-    const { consistency, min, query } = entry.mode
-    const key = `${consistency} ${min} ${query}`
+    const { consistency, min, query, transaction } = entry.mode
+    const key = `${consistency} ${min} ${query} ${transaction}`
     const alike = found.get(key)
     if (alike === undefined) found.set(key, [entry])
     else alike.push(entry)

@@ -2,6 +2,7 @@ import { abortedBy, firstAborted, NO_SIGNALS, onAbort, type Signals } from '../c
 import { RETRY_ELSEWHERE } from '../consensus/codec/client-messages.ts'
 import { MAX_GROUP_BYTES } from '../consensus/codec/limits.ts'
 import { encodeExpire, encodeOpen } from '../consensus/execution/groups.ts'
+import { ReadOrder } from '../consensus/execution/read-order.ts'
 import { Status } from '../consensus/execution/results.ts'
 import { WriteHolds } from '../consensus/execution/write-holds.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
@@ -38,6 +39,8 @@ const MAX_WAITING_BYTES = 64 << 20
 const MAX_WINDOW = 1 << 19
 
 const NO_COMMAND = new Uint8Array(0)
+
+const TRANSACTION: RequestMode = { consistency: 'linearizable', min: '', transaction: true }
 
 const TICK_MS = 50
 const EXPIRE_TIMEOUT_MS = 500
@@ -88,6 +91,7 @@ export class Pipeline {
   readonly #congestion: Congestion
   #pausing = false
   readonly #holds: WriteHolds
+  readonly #order = new ReadOrder()
   /** All groups that are not settled, and their size. */
   readonly #open = new Set<RequestGroup>()
   #openBytes = 0
@@ -134,6 +138,24 @@ export class Pipeline {
     mode: RequestMode,
     parse: (result: Uint8Array) => Result,
     signals: Signals = NO_SIGNALS,
+  ): Promise<Result> {
+    if (reads) return this.#batch(command, true, mode, parse, signals)
+    return this.#order.write(() => this.#batch(command, false, mode, parse, signals))
+  }
+
+  /** Like {@link execute} for a read with the mode `log`, but it bypasses the log if that changes no order. */
+  readInOrder<Result>(command: Uint8Array, parse: (result: Uint8Array) => Result, signals: Signals): Promise<Result> {
+    const send = (isLogged: boolean) => this.#batch(command, true, isLogged ? LOG : TRANSACTION, parse, signals)
+    // The application counts the numbers of a named session, so timing must not decide whether a read uses one.
+    return typeof this.#options.session === 'string' ? send(true) : this.#order.read(send)
+  }
+
+  #batch<Result>(
+    command: Uint8Array,
+    reads: boolean,
+    mode: RequestMode,
+    parse: (result: Uint8Array) => Result,
+    signals: Signals,
   ): Promise<Result> {
     const aborted = firstAborted(signals)
     const refusal = aborted === undefined ? this.#refusalOf(command) : abortedBy(aborted, 'refused')

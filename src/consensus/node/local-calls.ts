@@ -5,6 +5,7 @@ import { CONSISTENCIES } from '../codec/client-messages.ts'
 import { assertBytes, assertNames, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
 import type { RequestCheck, StateMachine } from '../execution/machine.ts'
+import { ReadOrder } from '../execution/read-order.ts'
 import { onlyResult } from '../execution/results.ts'
 import { isInMachine } from '../execution/user-code.ts'
 import type { WatchPoll } from '../execution/watch.ts'
@@ -15,8 +16,8 @@ import { CallQueue, type CallQueueOptions } from './call-queue.ts'
 
 export interface QueryOptions extends Abortable {
   /**
-   * - `linearizable` (default): sees every write that any replica acknowledged before. A command that reads one key
-   *   asks a quorum and bypasses the log; any other goes through the log.
+   * - `linearizable` (default): sees every write that any replica acknowledged before. It asks a quorum and bypasses
+   *   the log. A read of several keys goes through the log across regions, or if one of them is being written.
    * - `log`: the same guarantee, always through the log.
    * - `stale`: reads the local state, which may lack acknowledged writes.
    * - `min`: reads one key of the local state, once that has caught up with `token`. Contacts no other replica.
@@ -34,6 +35,8 @@ export type Calls<Of> = Pick<Of, Extract<keyof Of, CallName>>
 
 type CallName = 'propose' | 'query' | 'withSignal' | 'call' | 'put' | 'get' | 'delete' | 'increment' | 'transaction'
 
+const LINEARIZABLE = { consistency: 'linearizable', token: '' } as const
+
 type LocalCallsOptions = CallQueueOptions & { readonly replica: Requests }
 
 /** The promise API for an application that embeds a replica: each call submits one command and returns its result. */
@@ -41,6 +44,7 @@ export class LocalCalls {
   readonly #options: LocalCallsOptions
   /** They are created by the first call, because each has an account in the memory budget. */
   #queues: Readonly<Record<'writes' | 'reads', CallQueue>> | null = null
+  readonly #order = new ReadOrder()
 
   constructor(options: LocalCallsOptions) {
     this.#options = options
@@ -72,8 +76,16 @@ export class LocalCalls {
         // Encoding copies the command, so the caller may reuse its buffer.
         return encodeGroup([command], hasSession ? (session as GroupOptions) : undefined)
       })
-      return await this.#queue('writes').call(group, { signals })
+      return await this.#order.write(() => this.#queue('writes').call(group, { signals }))
     })
+  }
+
+  /** Runs a linearizable read, which keeps the place among the writes that {@link propose} would give it. */
+  queryInOrder(command: Uint8Array, signals: Signals): Promise<Uint8Array> {
+    const group = built(() => encodeGroup([command]))
+    return this.#order.read((isLogged) =>
+      this.#queue(isLogged ? 'writes' : 'reads').call(group, { signals, read: isLogged ? undefined : LINEARIZABLE }),
+    )
   }
 
   /** See `Replica.query`. */

@@ -148,6 +148,11 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     return this[CALLS].query(command, options, this[SIGNALS])
   }
 
+  /** Like {@link query}, but keeps the place among the writes that {@link propose} would give the read. */
+  protected queryInOrder(command: Uint8Array): Promise<Uint8Array> {
+    return this[CALLS].queryInOrder(command, this[SIGNALS])
+  }
+
   /**
    * Returns the calls of this replica, bound to a signal. Once it aborts, they reject with a `CommandError` with code
    * `aborted` and the signal's reason as its `cause`. The outcome is `unknown` for a write that was already proposed,

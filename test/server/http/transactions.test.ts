@@ -42,6 +42,16 @@ test('each operation gives its result', async () => {
   assert.equal(JSON.parse(response.text), { succeeded: true, results })
 })
 
+test('a transaction that only reads creates no instance, unless it has a session', async () => {
+  const instances = () => replicas.replica(1).status().committed[1] as number
+  const [before, body] = [instances(), JSON.stringify({ then: [{ get: 'cold' }, { ttl: 'colder' }] })]
+  assert.equal(JSON.parse((await transact(body, 1)).text).results, [{ absent: true }, { absent: true }])
+  assert.is(instances(), before)
+  const headers = { 'Epaxos-Session': 'reader', 'Epaxos-Request': '1' }
+  assert.is((await ask(replicas.url(1), 'POST', '/transaction', body, headers)).status, 200)
+  assert.is(instances(), before + 1)
+})
+
 test('a transaction reports the TTLs of keys', async () => {
   const then = [
     { put: 'brief', value: '1', ttlMs: 60_000 },

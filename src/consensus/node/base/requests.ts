@@ -146,8 +146,8 @@ export function notReadyRefusal({ kind, text }: NotReady): GroupResponse {
 /**
  * The consistency level of a read.
  *
- * - `linearizable`: sees every write that any replica acknowledged before the read was submitted. It is a quorum read,
- *   or goes through the log if a command does not read exactly one key.
+ * - `linearizable`: sees every write that any replica acknowledged before the read was submitted. It is a quorum read.
+ *   A read of several keys goes through the log across regions, or if one of them is being written.
  * - `log`: linearizable, and always goes through the log.
  * - `stale`: reads the local state, which may lack writes that other replicas have acknowledged.
  * - `min`: reads the local state once it is at least as new as a token.
@@ -157,8 +157,7 @@ export type { Consistency }
 /**
  * `ordered` is `linearizable` for a pipeline: each read of the group behaves as if it had been submitted after the
  * response to the one before. That holds up to the first read without a result (`crowded`, for example); the caller
- * must repeat that read and all later ones. On a LAN, a read of several keys may bypass the log too. It gets no result
- * if one of its keys is written meanwhile, so the caller must repeat it with `log`.
+ * must repeat that read and all later ones.
  *
  * `local` reads the local state of a ready replica, which may lack the writes that other replicas have acknowledged in
  * the last {@link MAX_LOCAL_AGE_MS}. If the state may be older, or a key may have expired, the group is `ordered`.

@@ -17,7 +17,7 @@ export function metricsOf(member: Member): MemberMetrics {
   const { identity, engine, journal, memoryLimit, maxAllowances, shares } = options
   const { fast, slow, recovered, noop, recoveries, falseSuspicions, deferred, drops } = core.counts
   const { reads: readKeys, readsWaited, readsBlocked } = core.counts
-  const { complete, partial, timedOut: timed_out, abandoned, refused } = reads.counts
+  const { complete, partial, repeated, timedOut: timed_out, abandoned, refused } = reads.counts
   const { instances, commands, halted, cycles, voidBatches } = executor.counts
   const { sessions, numbers: sessionRequests, bytes: sessionBytes, tombstones } = executor.sessions.kept
   const { members } = identity.members
@@ -72,7 +72,7 @@ export function metricsOf(member: Member): MemberMetrics {
     tombstones,
     ticks: executor.sessions.ticks,
     sweeps: executor.sessions.generation,
-    reads: { complete, partial, timed_out, abandoned, refused },
+    reads: { complete, partial, repeated, timed_out, abandoned, refused },
     readKeys,
     readsWaited,
     readsBlocked,

@@ -198,7 +198,7 @@ withKeys('keys that are written all the time get no probe, and other keys keep t
   await sleep(COLD_MS)
   const { counts } = site.runner.member.reads
   await readHot()
-  assertAtMost(counts.complete + counts.partial, 1, 'probed reads of the hot key')
+  assertAtMost(counts.complete + counts.repeated, 1, 'probed reads of the hot key')
 
   const [before, hotReads] = [counts.complete, readHot()]
   for (let round = 0; round < 200; round++) assert.equal(await cold.call('MGET', 'x:cold', 'y:b'), [null, 'old'])

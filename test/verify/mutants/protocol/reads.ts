@@ -8,8 +8,8 @@ const MULTI_KEY_TESTS = { by: 'test', file: 'server/redis/connection/multi-key-r
 
 const UNCHECKED = {
   file: NODE_READS,
-  from: 'Math.min(this.#options.core.countUnwritten(reads, orderedSince as Vector), finished)',
-  to: 'finished',
+  from: ' && this.#options.core.countUnwritten(reads, orderedSince as Vector) === reads.length',
+  to: '',
 }
 
 /** Defects of reads without the log (protocol.md §7). */
@@ -221,14 +221,25 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a read of several keys is served from the current state',
     patches: [
       UNCHECKED,
-      { file: NODE_READS, from: 'this.#periods.previous).length === 0', to: 'this.#periods.previous).length >= 0' },
+      { file: NODE_READS, from: 'return !this.#hotKeys', to: 'return true || !this.#hotKeys' },
       {
         file: NODE_READS,
-        from: 'group.ends = this.#ends\n',
-        to: 'if ((group.ends = this.#ends)) upTo = executed.vector\n',
+        from: 'group.isMultiKey = this.#isMultiKey\n',
+        to: 'if ((group.isMultiKey = this.#isMultiKey)) upTo = executed.vector\n',
       },
     ],
     detector: MULTI_KEY_TESTS,
+  },
+  {
+    name: 'the first attempt of a blocking XREAD reads the local state',
+    patches: [
+      {
+        file: 'server/redis/commands/blocking.ts',
+        from: '!session.isDismissed ? this.#attempting :',
+        to: '!session.isDismissed ? { ...this.#attempting, isLocal: this.#attempt.reads } :',
+      },
+    ],
+    detector: { by: 'simulator', variant: 'atomic' },
   },
   {
     name: 'a read of several keys is lost when the epoch ends',
@@ -236,7 +247,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
       {
         file: NODE_READS,
         from: 'return [...this.#keys.groups].map(',
-        to: 'return [...this.#keys.groups].filter(({ ends }) => ends === null).map(',
+        to: 'return [...this.#keys.groups].filter(({ isMultiKey }) => !isMultiKey).map(',
       },
     ],
     detector: MULTI_KEY_TESTS,
@@ -244,7 +255,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read of several keys bypasses the log across regions',
     patches: [
-      { file: NODE_READS, from: 'isOrdered && core.peers.floorMs === 0', to: 'isOrdered' },
+      { file: NODE_READS, from: 'upTo === null && core.peers.floorMs === 0', to: 'upTo === null' },
       { file: 'server/redis/commands/data.ts', from: 'needsLog: keys.length > 1', to: 'needsLog: false' },
     ],
     detector: MULTI_KEY_TESTS,

@@ -15,7 +15,7 @@ import { ReadOrder } from './read-order.ts'
 import { Failure, RedisClient, type RedisCommand, type Reply } from './redis-client.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 import { Servers } from './servers.ts'
-import { countProposals, countResponses } from './stream-events.ts'
+import { countProposals, countRepeatedReads, countResponses } from './stream-events.ts'
 import { Transactions } from './transactions.ts'
 import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
@@ -81,9 +81,10 @@ export class Applications {
       local.watch(run)
       this.#serve(run)
     }
-    world.onMember = (run, { proposals }) => {
+    world.onMember = (run, { proposals, reads }) => {
       this.#queues.watch(run, proposals)
       countProposals(world, proposals)
+      countRepeatedReads(world, reads)
     }
     world.applies.onApplied = (position, command) => streams.applied(position, command)
     world.record.onExecuted = (group) => {

@@ -1,5 +1,6 @@
 import { CommandError, type Outcome } from '../../../../src/core/base/errors.ts'
 import * as calls from '../../../../src/store/encoding/calls.ts'
+import type { Transaction } from '../../../../src/store/encoding/commands.ts'
 import { jsonCall } from '../../../../src/store/json/call.ts'
 import { Violation } from '../checks/violation.ts'
 import type { EmbeddedClient } from './embedded-client.ts'
@@ -48,6 +49,8 @@ interface Read {
   readonly value: unknown
   /** Whether a response was lost meanwhile, so that the read may have run twice. Such a read is not checked. */
   readonly mayBeRepeated?: boolean
+  /** Whether it is a transaction, which has its place among the writes of its client, but not among its reads. */
+  readonly isTransaction?: boolean
 }
 
 /** How one kind of client writes and reads. Failures resolve as a `Failure` or a `CommandError`. */
@@ -94,8 +97,10 @@ export class CallOrder implements Scenario {
       write: (key, value, isPlain) => host.attempt(value, db.put(key, value, isPlain ? {} : { ttlMs: TTL_MS })),
       async read(key) {
         const { lostResponses } = client
-        const value = await host.attempt(`get ${key}`, db.get(key, { consistency: 'log' }))
-        return { value, mayBeRepeated: client.lostResponses > lostResponses }
+        const isTransaction = host.random.chance(0.5)
+        const read = isTransaction ? db.transaction(readOf(key)).then(firstValue) : db.get(key, { consistency: 'log' })
+        const value = await host.attempt(`get ${key}`, read)
+        return { value, isTransaction, mayBeRepeated: client.lostResponses > lostResponses }
       },
     })
   }
@@ -118,7 +123,13 @@ export class CallOrder implements Scenario {
     return this.#burst(client, {
       write: (key, value, isPlain) =>
         host.attempt(value, client.call(calls.put(key, value, isPlain ? {} : { ttlMs: TTL_MS }))),
-      read: async (key) => ({ value: await host.attempt(`get ${key}`, client.call(calls.get(key))) }),
+      async read(key) {
+        const isTransaction = host.random.chance(0.5)
+        const read = isTransaction
+          ? client.read(calls.transaction(readOf(key))).then(firstValue)
+          : client.call(calls.get(key))
+        return { value: await host.attempt(`get ${key}`, read), isTransaction }
+      },
     })
   }
 
@@ -148,22 +159,24 @@ export class CallOrder implements Scenario {
     this.#callers.set(client, caller)
     const keys = [`${APP}${name}`, `other:${APP}${name}`, `${APP}shared`].slice(0, 1 + random.below(3))
     const gapMs = random.pick([2, 20, world.options.requestTimeoutMs / 3])
-    const pending: Promise<readonly [key: string, seen: Write | null | undefined]>[] = []
+    const pending: Promise<readonly [key: string, seen: Write | null | undefined, read: Read | undefined]>[] = []
     for (let left = 2 + random.below(MAX_CALLS - 1); left > 0; left--) {
       const key = random.pick(keys)
       const read = random.chance(0.3) ? commands.read?.(key) : undefined
       const call = read === undefined ? this.#write(host, caller, key, commands) : this.#read(host, caller, read)
-      pending.push(call.catch((error) => void world.fail(error)).then((seen) => [key, seen]))
+      pending.push(call.catch((error) => void world.fail(error)).then(async (seen) => [key, seen, await read]))
       if (random.chance(0.6)) await host.sleep(gapMs * random.next())
     }
     const latest = new Map<string, Write | null>()
-    for (const [key, seen] of await Promise.all(pending)) {
+    const written = new Map<string, Write | null>()
+    for (const [key, seen, read] of await Promise.all(pending)) {
       if (seen === undefined) continue
-      const before = latest.get(key)
+      const before = (read?.isTransaction ? written : latest).get(key)
       if ((seen?.moment ?? 0) < (before?.moment ?? 0)) {
         throw new Violation('Order', `${name} finds ${seen?.tag ?? 'nothing'} in ${key} after ${before?.tag}`)
       }
-      latest.set(key, seen)
+      if (read === undefined) written.set(key, seen)
+      if (!read?.isTransaction) latest.set(key, seen)
     }
   }
 
@@ -193,6 +206,14 @@ export class CallOrder implements Scenario {
     world.counters.add('ordered reads done')
     return seen
   }
+}
+
+function readOf(key: string): Transaction {
+  return { then: [{ get: key }, { get: `${APP}unwritten` }] }
+}
+
+function firstValue({ results: [first] }: calls.TransactionResponse): unknown {
+  return first !== undefined && 'value' in first && first.value ? calls.utf8(first.value) : null
 }
 
 function outcomeOf(result: unknown): Outcome | 'done' {

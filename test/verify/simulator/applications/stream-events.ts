@@ -4,6 +4,7 @@ import { GroupReader } from '../../../../src/consensus/execution/group-reader.ts
 import { ResultReader, Status } from '../../../../src/consensus/execution/results.ts'
 import { streamName } from '../../../../src/consensus/execution/streams.ts'
 import type { Requester, Respond } from '../../../../src/consensus/node/base/requests.ts'
+import type { Reads } from '../../../../src/consensus/node/clients/reads/reads.ts'
 import type { Entry } from '../../../../src/consensus/node/clients/writes/groups/entry.ts'
 import type { Proposals } from '../../../../src/consensus/node/clients/writes/proposals.ts'
 import { ErrorCode } from '../../../../src/core/base/errors.ts'
@@ -61,6 +62,16 @@ export function countResponses({ counters, sweeps }: World, { requests }: Replic
     }
     route(group, mode, counted, min, requester)
     isAdmitted = true
+  }
+}
+
+/** Counts the reads of several keys whose attempt outside the log has failed. */
+export function countRepeatedReads({ counters }: World, reads: Reads): void {
+  const run = reads.run.bind(reads)
+  reads.run = (budget) => {
+    const { repeated } = reads.counts
+    run(budget)
+    if (reads.counts.repeated > repeated) counters.add('reads of several keys repeated in the log')
   }
 }
 

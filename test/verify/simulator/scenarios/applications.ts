@@ -17,7 +17,7 @@ export function running(applications: Partial<ApplicationOptions>, script: Scrip
 export const ATOMIC_READS: Scenario = {
   name: 'reads of several keys overlap independent writes, while messages are lost and batches are applied in parts',
   options: running(
-    { scenarios: ['atomic'], redis: 2, library: 0, thinkMs: 10, delayMs: 0.1 },
+    { scenarios: ['atomic'], redis: 2, library: 1, thinkMs: 10, delayMs: 0.1 },
     {
       durationMs: 2000,
       workPerTurn: 1,
@@ -25,7 +25,13 @@ export const ATOMIC_READS: Scenario = {
       network: { loss: 0.15, lostCommit: 0.2, split: true },
     },
   ),
-  reaches: ['reads of several keys', 'quorum reads to be repeated'],
+  reaches: [
+    'reads of several keys',
+    'reads of several keys by the library',
+    'reads of several keys by an embedding application',
+    'blocking reads of a stream',
+    'reads of several keys repeated in the log',
+  ],
 }
 
 export const WATCH_AND_LEARNER: Scenario = {

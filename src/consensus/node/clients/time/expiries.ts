@@ -8,9 +8,8 @@ import { encodeGroup, MAX_GROUP_BYTES, MAX_GROUP_COMMANDS } from '../../../execu
 import type { ExpiryChecks, MachineExpiries, StateMachine } from '../../../execution/machine.ts'
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
-import { refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import { probedLate, type ReadGroup } from '../reads/read-groups.ts'
+import { type ReadGroup, repeatInLog } from '../reads/read-groups.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
 
@@ -238,20 +237,15 @@ export class Expiries implements TurnPart {
    * Proposes a group of reads that has waited, if it would now see a key that was due when it arrived, or whose expiry
    * time has taken effect for other keys. Returns whether it has taken the group over.
    */
-  diverts({ bytes, sinceMs, respond, requester }: ReadGroup): boolean {
+  diverts(group: ReadGroup): boolean {
     const { nextMs, checks } = this.#expiries
     if (nextMs === Number.POSITIVE_INFINITY || !checks) return false
-    const { time, clock, proposals, requestTimeoutMs, arm } = this.#options
+    const { time, clock } = this.#options
     const [passedMs, nowMs] = [time.passed(), clock.now()]
     const expiredMs = Math.min(checks.expiredUntilMs, this.#withExpired(passedMs))
-    const timeMs = Math.max(Math.floor(passedMs - (nowMs - sinceMs)), expiredMs)
-    if (nextMs > timeMs || !seesDue(checks, bytes, 0, timeMs)) return false
-    try {
-      proposals.submit(bytes, nowMs, probedLate(respond), requester, sinceMs + requestTimeoutMs)
-      arm()
-    } catch (error) {
-      respond(refusalBy(error))
-    }
+    const timeMs = Math.max(Math.floor(passedMs - (nowMs - group.sinceMs)), expiredMs)
+    if (nextMs > timeMs || !seesDue(checks, group.bytes, 0, timeMs)) return false
+    repeatInLog(group, this.#options)
     return true
   }
 

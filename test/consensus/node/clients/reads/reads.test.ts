@@ -44,6 +44,7 @@ function openReads(machine: StateMachine = new KeyValueMachine()) {
         peers: { floorMs: 0 },
       },
       machine,
+      proposals: { submit: () => assert.unreachable('a read went through the log') },
       time: () => null,
       clock: realClock,
       arm: () => {},

@@ -50,12 +50,8 @@ function beforeFinished(read: OwnedRead, action: () => void): void {
 function onConfirmed(confirmed: (reads: readonly OwnedRead[]) => void): () => void {
   const { apply } = AppliedReads.prototype
   AppliedReads.prototype.apply = function (group, finished, count) {
-    const { reads, ends } = group as Partial<ReadGroup>
-    let start = 0
-    for (const end of ends?.slice(0, count) ?? []) {
-      if (end - start > 1) confirmed(reads?.slice(start, end) ?? [])
-      start = end
-    }
+    const { reads = [], isMultiKey } = group as Partial<ReadGroup>
+    if (isMultiKey) confirmed(reads)
     return apply.call(this, group, finished, count)
   }
   return () => Object.assign(AppliedReads.prototype, { apply })
