@@ -48,7 +48,7 @@ The exit codes are those of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`m
       not_counter: 'Use `put` to set the key to a number, or another key.',
       bad_command: 'Fix the command as the message describes.',
       malformed: 'Fix the request as the message describes. Also check for a client and server version mismatch.',
-      too_large: 'Send smaller requests: see the limits in [configuration.md](configuration.md#limits).',
+      too_large: 'Send smaller requests: see [Limits](limits.md#sizes).',
       method_not_allowed: 'Use one of the methods in the `Allow` header.',
       forbidden: 'Add the origin of the web page to `--allowed-origins`, or give the user the required role.',
       unauthorized: 'Provide the secret: `--secret-file`, `EPAXOS_SECRET`, or `Authorization: Bearer …`.',

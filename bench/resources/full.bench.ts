@@ -7,8 +7,8 @@
  * - restart: a replica is killed, loads its checkpoint and replays its journal;
  * - catch-up: a replica misses more than the backlog holds, and installs a checkpoint under 10 MiB/s of writes.
  *
- * Fails if a replica exceeds the bound that docs/internals/consensus/sizing.md states. Mapped checkpoint files do not
- * count, because the kernel reclaims them. Needs Linux, and `npm run build`.
+ * Fails if a replica exceeds 1.5 times its data plus 150 MiB, as src/consensus/system/memory.ts assumes.
+ * Mapped checkpoint files do not count, because the kernel reclaims them. Needs Linux, and `npm run build`.
  */
 
 import { readFileSync } from 'node:fs'

@@ -79,15 +79,14 @@ Run \`epaxos COMMAND --help\` for details of a command.
 
 Documentation, in ${fileURLToPath(new URL('../../docs', import.meta.url))}:
   client.md           the client library, and the command line
-  start.md            a three-machine cluster, step by step
-  deploy.md           systemd, containers, proxies, Prometheus and Grafana
+  deploy.md           a cluster with TLS, settings, systemd, containers and proxies
   kubernetes.md       the Helm chart
-  configuration.md    replica settings
+  limits.md           sizing, and all limits
   monitoring.md       metrics, logs and health checks
   troubleshooting.md  symptoms and remedies
   upgrade.md          rolling upgrade and rollback
   members.md          adding, replacing and removing replicas
-  users.md            users and roles
+  security.md         the secret, TLS, users and roles
   backup.md           backup and restore
   errors.md           error codes
   http.md             the HTTP API

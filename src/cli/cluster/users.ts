@@ -22,7 +22,7 @@ export const users = {
   notes: [
     'write includes read, and admin includes write. `add` also updates an existing user. Without --password-file, it',
     'generates a password and prints it, even if the outcome is unknown. The password itself is never sent or',
-    'stored. See docs/users.md.',
+    'stored. See docs/security.md.',
     'Exit codes: 0 success, 1 user not found, no admin would remain, or the users were changed concurrently, 2 usage',
     'error, 3 outcome unknown (may have been applied), 4 no replica reachable, or request refused (not applied).',
   ].join('\n'),

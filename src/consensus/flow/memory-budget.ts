@@ -1,4 +1,4 @@
-/** The memory that clients make a replica hold. `docs/memory.md` describes it for operators. */
+/** The memory that clients make a replica hold. `docs/limits.md` describes it for operators. */
 
 import type { LoopClock } from '../base/clock.ts'
 import { COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'

@@ -313,7 +313,7 @@ export class ReplicaService implements Requests {
   get journalWarnings(): string[] {
     const { journal, namedJournal } = this.#options
     if (journal === null || namedJournal === null || namedJournal === journal) return []
-    const todo = 'remove the option, or replace this member with a new directory (docs/configuration.md#journal)'
+    const todo = 'remove the option, or replace this member with a new directory (docs/deploy.md#journal)'
     return [`ignoring journal ${namedJournal}, because the data directory has journal ${journal}: ${todo}`]
   }
 

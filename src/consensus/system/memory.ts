@@ -1,4 +1,4 @@
-/** How a replica divides its memory. `docs/internals/consensus/sizing.md` explains the sum. */
+/** How a replica divides its memory: among the process, one command, clients and peers, sessions, and the data. */
 import { totalmem } from 'node:os'
 import { cgroupMemoryLimit } from './cgroups.ts'
 
@@ -21,7 +21,8 @@ const BASE_BYTES = 150 * MIB
 
 /**
  * The memory for each byte that the limit counts. It includes the unused space of the allocator, and what a checkpoint
- * in progress retains. `npm run bench -- full` checks it.
+ * in progress retains. A replica that catches up releases its own data before it loads a peer's.
+ * `npm run bench -- full` checks it.
  */
 const BYTES_PER_LIVE_BYTE = 1.5
 

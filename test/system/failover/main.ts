@@ -18,7 +18,7 @@ import { installPackages } from '../../support/npm.ts'
 import { IN_PID_NAMESPACE, isAvailable } from '../../support/requirements.ts'
 import { EVENTS } from './events.ts'
 import { type Trial, violationsOf } from './outcome.ts'
-import { CLIENTS_ROOT, ROOT, SHARDS_PAGE } from './recipes.ts'
+import { CLIENTS_ROOT, ROOT } from './recipes.ts'
 import { SCENARIOS } from './scenarios.ts'
 import { LOST_SHARD, SHARD_EVENTS, SHARDED, violationsOfLostShard } from './shards.ts'
 import { scenarioTableOf, tablesOf } from './table.ts'
@@ -51,9 +51,8 @@ const parts = [tablesOf(comparisons.flatMap(({ outcomes }) => outcomes)), scenar
 const results = `\n${parts.filter((part) => part !== '').join('\n\n')}\n`
 console.log(results)
 if (values.write) {
-  const [page, marker] = values.shards
-    ? [SHARDS_PAGE, 'results']
-    : [join(ROOT, 'docs/benchmarks.md'), 'failover results']
+  const page = join(ROOT, 'docs/benchmarks.md')
+  const marker = values.shards ? 'shard results' : 'failover results'
   const between = new RegExp(`(?<=<!-- ${marker} -->).*(?=<!-- end of ${marker} -->)`, 's')
   writeFileSync(page, readFileSync(page, 'utf8').replace(between, `\n${results}\n`))
 }

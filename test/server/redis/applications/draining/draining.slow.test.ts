@@ -11,6 +11,7 @@ import { Account } from '../queues/account.ts'
 
 const test = suite('Queues drain a cluster that their jobs have filled')
 const FOLDER = import.meta.dirname
+// To run all libraries with large jobs: EPAXOS_APPLICATIONS=. EPAXOS_LIMIT_MIB=256 EPAXOS_JOB_BYTES=100000.
 const { EPAXOS_APPLICATIONS, EPAXOS_LIMIT_MIB, EPAXOS_JOB_BYTES = '1000' } = process.env
 const LIMIT_BYTES = Number(EPAXOS_LIMIT_MIB ?? 16) * 2 ** 20
 const BALLAST_MIB = EPAXOS_LIMIT_MIB === undefined ? 16 : 0
@@ -26,7 +27,7 @@ for (const file of applicationsIn(FOLDER, /^bullmq/)) {
   if (EPAXOS_APPLICATIONS !== undefined) {
     test(`${name} starts its workers on a full cluster, and does every job once`, () => fillAndDrain(file, 0))
   }
-  // A known limitation (docs/memory.md): at this limit, the producers leave less than RQ's workers need to register.
+  // A known limitation (docs/limits.md): at this limit, the producers leave less than RQ's workers need to register.
   if (name === 'rq-jobs' && EPAXOS_LIMIT_MIB === undefined) continue
   test(`${name} does every job once after ${PRODUCERS} other connections have written until they were refused`, () =>
     fillAndDrain(file, PRODUCERS))
