@@ -1,7 +1,10 @@
 /** The upper bounds of the buckets, in ms. */
 export const BOUNDS_MS = [0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000] as const
 
-/** A histogram of durations. Adding a sample takes nanoseconds. */
+/**
+ * A histogram of durations. Each request adds a sample, which costs over ten times as much in the `Histogram` of
+ * prom-client 15. That would also load the package at every start, instead of at the first scrape.
+ */
 export class DurationHistogram {
   /** Samples per bucket, not cumulative. The last entry counts the samples above all bounds. */
   readonly counts: readonly number[] = new Array(BOUNDS_MS.length + 1).fill(0)

@@ -1,7 +1,15 @@
-import { collectDefaultMetrics, Registry } from 'prom-client'
+import { AggregatorRegistry, collectDefaultMetrics, Registry } from 'prom-client'
 import { METRICS, type MetricDefinition } from './definitions.ts'
 import { BOUNDS_MS, DurationHistogram } from './durations.ts'
 import type { AllMetrics } from './metrics.ts'
+
+type Value = AllMetrics[keyof AllMetrics]
+
+const INFO = {
+  name: 'epaxos_info',
+  kind: 'gauge',
+  help: 'Identity, version and configuration of this replica.',
+} as const
 
 /** How often the delay of the event loop is sampled. A timer for that wakes the process, and cannot be stopped. */
 const SAMPLE_MS = 10
@@ -22,24 +30,16 @@ export async function prometheusText(
   metrics: AllMetrics,
   isWarmingUp = false,
 ): Promise<string> {
-  const families = new Map<string, string[]>()
-  const show = (definition: MetricDefinition, value: AllMetrics[keyof AllMetrics], scale = 1) => {
-    const { name, kind, help } = definition
-    const lines = families.get(name) ?? [`# HELP ${name} ${help}`, `# TYPE ${name} ${kind}`]
-    families.set(name, [...lines, ...samplesOf(definition, value, scale)])
-  }
-  show(
-    { name: 'epaxos_info', kind: 'gauge', help: 'Identity, version and configuration of this replica.', labels: info },
-    1,
+  const families = Object.entries(METRICS).map(([key, definition]) =>
+    familyOf(definition, metrics[key as keyof AllMetrics], key.endsWith('Ms') ? 1e-3 : 1),
   )
-  for (const [key, definition] of Object.entries(METRICS)) {
-    show(definition, metrics[key as keyof AllMetrics], key.endsWith('Ms') ? 1e-3 : 1)
-  }
+  // This is how prom-client takes values that were counted elsewhere. It joins the families that share a name.
+  const own = AggregatorRegistry.aggregate([[familyOf({ ...INFO, labels: info }, 1, 1), ...families]])
   if (!isWarmingUp) sampled ??= createProcessRegistry(SAMPLE_MS)
   const registry = sampled ?? unsampledRegistry()
   // Two back-to-back scrapes leave no event loop samples to average, which yields NaN.
   const process = (await registry.metrics()).replaceAll(/^\S+ NaN\n/gim, '')
-  return [...[...families.values()].map((lines) => lines.join('\n')), process].join('\n\n')
+  return `${await own.metrics()}\n${process}`
 }
 
 function unsampledRegistry(): Registry {
@@ -55,29 +55,26 @@ function createProcessRegistry(sampleMs: number): Registry {
   return register
 }
 
-/** An absent value yields no sample, because 0 would trigger an alert. */
-function samplesOf(
-  { name, labels = {}, by = '' }: MetricDefinition,
-  value: AllMetrics[keyof AllMetrics],
-  scale: number,
-): string[] {
-  if (value === null) return []
-  if (typeof value === 'number') return [sample(name, labels, value * scale)]
-  if (value instanceof DurationHistogram) return samplesOfDurations(name, value)
-  return Object.entries(value).map(([key, one]) => sample(name, { ...labels, [by]: key }, one * scale))
+function familyOf(definition: MetricDefinition, value: Value, scale: number): object {
+  const { name, help, kind } = definition
+  return { name, help, type: kind, aggregator: 'first', values: samplesOf(definition, value, scale) }
 }
 
-function samplesOfDurations(name: string, { counts, sumMs }: DurationHistogram): string[] {
+/** An absent value yields no sample, because 0 would trigger an alert. */
+function samplesOf({ name, labels = {}, by = '' }: MetricDefinition, value: Value, scale: number): object[] {
+  if (value === null) return []
+  if (typeof value === 'number') return [{ labels, value: value * scale }]
+  if (value instanceof DurationHistogram) return samplesOfDurations(name, value)
+  return Object.entries(value).map(([key, one]) => ({ labels: { ...labels, [by]: key }, value: one * scale }))
+}
+
+function samplesOfDurations(name: string, { counts, sumMs }: DurationHistogram): object[] {
+  const sample = (suffix: string, value: number, labels = {}) => ({ metricName: `${name}_${suffix}`, labels, value })
   let count = 0
   const buckets = counts.map((counted, i) => {
     count += counted
     const bound = BOUNDS_MS[i]
-    return sample(`${name}_bucket`, { le: bound === undefined ? '+Inf' : `${bound / 1000}` }, count)
+    return sample('bucket', count, { le: bound === undefined ? '+Inf' : bound / 1000 })
   })
-  return [...buckets, sample(`${name}_sum`, {}, sumMs / 1000), sample(`${name}_count`, {}, count)]
-}
-
-function sample(name: string, labels: Readonly<Record<string, string>>, value: number): string {
-  const texts = Object.entries(labels).map(([label, text]) => `${label}=${JSON.stringify(text)}`)
-  return `${name}${texts.length === 0 ? '' : `{${texts.join(',')}}`} ${value}`
+  return [...buckets, sample('sum', sumMs / 1000), sample('count', count)]
 }

@@ -207,6 +207,12 @@ test('an absent value has no sample, as 0 would trigger an alert: a certificate,
   }
 })
 
+test('a label has only the three escapes that the text format defines', async () => {
+  const numbers = { ...replicas.replica(0).metrics(), connections: 0, clientWebSockets: 0, clientsDropped: 0 }
+  const text = await prometheusText({ cluster: 'a"b\\c\nd\te' }, numbers)
+  assert.is(/^epaxos_info.*$/m.exec(text)?.[0], 'epaxos_info{cluster="a\\"b\\\\c\\nd\te"} 1')
+})
+
 test('the status keeps its fields', async () => {
   const status = JSON.parse((await ask(replicas.url(0), 'GET', '/status')).text) as Status
   const { counts, sessions, catchUp, ...others } = status
