@@ -76,7 +76,7 @@ configs:
       fi
       export EPAXOS_URL=$$scheme://127.0.0.1:7000 EPAXOS_ADVERTISE=$$scheme://$$HOSTNAME:7000
       exec /usr/local/bin/epaxos "$$@"
-# Compose would read a volume name of one letter as a Windows drive.
+# Compose 5.5 would read a volume name of one letter as a Windows drive.
 volumes:
   certs:
   data-a:

@@ -74,8 +74,8 @@ function notesOf(wanted) {
 }
 
 /**
- * Returns a CycloneDX SBOM from the lockfile without dev dependencies. `npm sbom --omit dev` would also drop packages
- * that are needed at run time (findings/npm-sbom-drops-shared.sh).
+ * Returns a CycloneDX SBOM from the lockfile without dev dependencies. In npm 11.19, `npm sbom --omit dev` also drops
+ * a production package if a development dependency needs it too (npm/cli#7909).
  */
 function sbom() {
   const place = mkdtempSync(join(tmpdir(), 'epaxos-release-'))

@@ -7,8 +7,8 @@ interface Options extends Pick<FnOptions, 'beforeEach' | 'afterEach'> {
 }
 
 /**
- * The mean time of one call in ms, without what is done around it. (Not from tinybench's throughput: that is the mean
- * of the rates of single calls, which one short call can raise a thousandfold.)
+ * The mean time of one call in ms, without what is done around it. (Not from the throughput of tinybench 6: that is
+ * the mean of the rates of single calls, which one short call can raise a thousandfold.)
  */
 export function meanMs(call: () => void, options: Options): number {
   return latencyOf(call, options).mean

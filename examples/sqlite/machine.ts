@@ -128,7 +128,7 @@ export function sqliteMachine(versions: readonly Version[]): StateMachine & { is
 }
 
 function toSql(key: string, value: unknown): string | number | bigint | null {
-  // node:sqlite binds every number as a float.
+  // node:sqlite of Node 26 binds every number as a float, so `'user:' || ?` would yield `user:7.0`.
   if (typeof value === 'number') return Number.isSafeInteger(value) ? BigInt(value) : value
   if (value === null || (typeof value === 'string' && !value.includes('\0'))) return value
   throw new Refusal(`invalid ${key}: must be a number, null, or a string without NUL`)

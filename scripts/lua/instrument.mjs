@@ -253,8 +253,8 @@ function defineHelpers() {
   }
   module.addGlobalExport(STACK_POINTER, 'stack')
 
-  // The bits of NaN differ between processors, and before and after V8 has optimized a function. They show in the text
-  // of a number, and in its hash. These are those of x86-64: 0/0 is `-nan`.
+  // The bits of NaN differ between processors, and before and after V8 has optimized a function (as in Node 20). They
+  // show in the text of a number, and in its hash. These are those of x86-64: 0/0 is `-nan`.
   for (const [name, bits] of Object.entries({ f64: module.i64.const(0xfff8n << 48n), f32: int(0xffc0 << 16) })) {
     const [type, { eq, reinterpret }] = [binaryen[name], module[name]]
     const number = () => module.local.get(0, type)

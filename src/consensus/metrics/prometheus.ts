@@ -11,7 +11,10 @@ const INFO = {
   help: 'Identity, version and configuration of this replica.',
 } as const
 
-/** How often the delay of the event loop is sampled. A timer for that wakes the process, and cannot be stopped. */
+/**
+ * How often the delay of the event loop is sampled. In prom-client 15, a timer for that wakes even an idle process, and
+ * cannot be stopped.
+ */
 const SAMPLE_MS = 10
 const NEVER_MS = 2 ** 31 - 1
 

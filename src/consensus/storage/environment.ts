@@ -68,9 +68,9 @@ export async function loadLmdb(): Promise<void> {
 
 /**
  * Opens an LMDB environment with numeric keys and binary values in an existing directory. The writes of one turn of the
- * event loop form one transaction with one sync; see {@link committed}. lmdb keeps a pointer to each value until then.
- * lmdb has crashed the process instead of reporting errors, so its resources are checked first, and the error of the
- * file system is thrown. {@link loadLmdb} must have resolved.
+ * event loop form one transaction with one sync; see {@link committed}. lmdb 3.5 keeps a pointer to each value until
+ * then. It has crashed the process instead of reporting errors, so its resources are checked first, and the error of
+ * the file system is thrown. {@link loadLmdb} must have resolved.
  */
 export function openEnvironment(path: string): RootDatabase<Uint8Array, number> {
   if (lmdb === undefined) throw new Error('lmdb is not loaded')
@@ -154,7 +154,7 @@ export function prepareSpace(path: string, bytes: number): void {
 
 /**
  * XFS preallocates up to the size of a file again when a write extends it, which would take the space of a checkpoint.
- * So the file ends with a hole, into which the next `bytes` are written.
+ * lmdb 3.5 extends its file by writes, so the file ends with a hole, into which the next `bytes` are written.
  */
 function keepLonger(file: string, bytes: number): void {
   const { size, blocks } = statSync(file)

@@ -29,8 +29,8 @@ export const DATA_FILE = 'data.mdb'
 export const CUT_KEY = 0
 
 /**
- * LMDB retains all pages that a reader may still need, even a killed one. Stale readers are cleared at this interval
- * while the journal is being written.
+ * LMDB retains all pages that a reader may still need, even a killed one, and lmdb 3.5 does not look for those. Stale
+ * readers are cleared at this interval while the journal is being written.
  */
 const READERS_MS = 1000
 
@@ -167,7 +167,7 @@ export class LmdbJournal extends DiskJournal {
       this.#scans.delete(range)
     }
     if (next >= to) return
-    // If LMDB refuses reads, a range is silently empty. A lookup throws the reason.
+    // If LMDB refuses reads, a range of lmdb 3.5 is silently empty. A lookup throws the reason.
     this.#values.get(next)
     throw new EpaxosError(ErrorCode.corrupt, `the journal is corrupt: entry ${next} is missing`)
   }

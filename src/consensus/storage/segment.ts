@@ -38,7 +38,7 @@ const FILL_BYTES = 1 << 20
 
 /**
  * Linux caches a file in folios as large as the writes that created them. Each later write marks a whole folio as
- * dirty, which costs CPU time and counts as `write_bytes` of the process (findings/large-folio-write-bytes.sh).
+ * dirty, which costs CPU time and counts as `write_bytes` of the process (Linux 7.3 with ext4).
  */
 const FOLIO_BYTES = 16 << 10
 

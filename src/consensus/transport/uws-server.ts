@@ -65,7 +65,10 @@ class UwsLink implements AcceptedSocket {
     return this.socket?.getBufferedAmount() ?? 0
   }
 
-  /** If the server cannot accept the bytes, it closes the link by itself (`closeOnBackpressureLimit`). */
+  /**
+   * If the server cannot accept the bytes, it closes the link by itself. Without `closeOnBackpressureLimit`,
+   * uwebsockets 3.0.6 would drop the message and deliver later ones.
+   */
   send(message: string | Uint8Array): void {
     this.socket?.send(message, typeof message !== 'string')
   }
@@ -100,7 +103,7 @@ class UwsLink implements AcceptedSocket {
   }
 }
 
-/** The library retains the callbacks of a closed app forever, so they must no longer reference the replica. */
+/** uwebsockets 3.0.6 retains the callbacks of a closed app forever, so they must no longer reference the replica. */
 const NO_HANDLERS: LinkServerHandlers = { opened: () => ({ message() {}, closed() {} }), dropped() {} }
 
 /**

@@ -388,7 +388,7 @@ function offersWebSocket({ headers }: IncomingMessage): boolean {
 }
 
 /**
- * The body of an upgrade request is not handed over with the socket, so #decline cannot replay it. Node
+ * Node 26 does not hand over the body of an upgrade request with the socket, so #decline cannot replay it. Node
  * declines such upgrades itself, and may then drop the data after the body. The response therefore closes the
  * connection, so that a client cannot mistake a later response for that of a dropped request.
  */

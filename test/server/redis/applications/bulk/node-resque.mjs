@@ -3,7 +3,7 @@ import { Redis } from 'ioredis'
 import { Queue, Scheduler, Worker } from 'node-resque'
 import { batches, LARGE, runSteps, SMALL, server, until } from './steps.mjs'
 
-/** node-resque makes a delayed job part of a key, and a key has at most 8,192 bytes. */
+/** node-resque 9 makes a delayed job part of a key, and a key has at most 8,192 bytes. */
 const DELAYED = SMALL.slice(0, 900)
 
 const redis = new Redis(server)

@@ -38,7 +38,7 @@ for (let i = 0; i < 10; i++) {
 const stuck = { timeout: 500, stuckWorkerTimeout: 4000, retryStuckJobs: true }
 run((connection) => {
   const scheduler = new Scheduler({ connection, ...stuck }, jobs)
-  // The library removes the failure first, so a kill between the two commands would lose the job.
+  // node-resque 9 removes the failure first, so a kill between the two commands would lose the job.
   scheduler.queue.retryAndRemoveFailed = async (failure) => {
     const { queue, payload } = failure
     // The event `cleanStuckWorker` would miss a retry: it is not emitted if a kill loses the reply to the clean-up.

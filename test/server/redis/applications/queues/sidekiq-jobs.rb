@@ -15,7 +15,7 @@ redis = { url: 'redis://mymaster', sentinels: sentinels, reconnect_attempts: 0 }
 
 FREE = Thread::SizedQueue.new(100)
 
-# With a buffer, threads can repeat or lose a line (findings/ruby-threads-repeat-lines.sh).
+# With a buffer, the threads of Ruby 3.1 can repeat or lose a line. Ruby 3.4 is not affected.
 $stdout.sync = true
 
 def say(line)
