@@ -1,6 +1,7 @@
 import type { Progress } from '../../consensus/storage/backup-file.ts'
 import { CommandError, EpaxosError } from '../../core/base/errors.ts'
 import { CommandExit, replicaExit } from '../../server/outcomes.ts'
+import { escaped } from '../../store/base/escape.ts'
 import { printError } from './print-error.ts'
 import { askToStop } from './stop.ts'
 
@@ -86,7 +87,6 @@ export function shownText(text: string | undefined, base64: string | undefined):
 
 /** A JSON string in which all control characters are escaped. */
 export function quotedText(text: string): string {
-  const escaped = (character: string) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
   return JSON.stringify(text).replaceAll(/[\p{Cc}\p{Zl}\p{Zp}]/gu, escaped)
 }
 

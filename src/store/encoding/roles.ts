@@ -1,5 +1,6 @@
 import { equalBytes, readU16, writeU16 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { escaped } from '../base/escape.ts'
 import { nameStart } from './databases.ts'
 
 /** What a user may do with the keys under a prefix. Each role includes the roles before it. */
@@ -126,11 +127,6 @@ export function grantText({ role, prefix }: Grant): string {
 /** Returns a JSON string without invisible characters, and without the commas at which `--roles` is split. */
 function quoted(text: string): string {
   return JSON.stringify(text).replace(/(?! )[\p{C}\s,]/gu, escaped)
-}
-
-/** Returns the JSON escape sequence of a character. */
-export function escaped(character: string): string {
-  return character.replace(/./gs, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`)
 }
 
 function tooLarge(message: string): EpaxosError {

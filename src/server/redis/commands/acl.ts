@@ -1,4 +1,5 @@
-import { escaped, Role } from '../../../store/encoding/roles.ts'
+import { escaped } from '../../../store/base/escape.ts'
+import { Role } from '../../../store/encoding/roles.ts'
 import { localUsers } from '../../../store/requests.ts'
 import { DEFAULT_USER, type User } from '../../../store/users/users.ts'
 import type { CommandGroup, Port, RedisCall } from '../planning/call.ts'
