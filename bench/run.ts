@@ -21,7 +21,6 @@ import { partFlags } from './harness/part.ts'
 import { HEADLINE, type PartResult, RESULTS, savedResults, versions } from './harness/result.ts'
 import { printResult } from './harness/table.ts'
 import { briefSummary } from './report/brief-summary.ts'
-import { reportPage } from './report/page.ts'
 
 /** A run warns if other programs use more than this share of the machine when it starts. */
 const BUSY_PERCENT = 25
@@ -56,6 +55,8 @@ for (const [i, part] of chosen.entries()) {
   if (!(hasSummary || values.report !== undefined ? collect(line) : run(line))) failed.push(part)
 }
 if (values.report !== undefined) {
+  // The plotting library is slow to load.
+  const { reportPage } = await import('./report/page.ts')
   writeFileSync(values.report, reportPage(results))
   console.error(`\nthe plots are in ${values.report}`)
 }

@@ -11,7 +11,7 @@ import { FIVE_SITES_MS } from '../../test/support/sites/sites.ts'
 import { sized } from '../harness/part.ts'
 import { ROOT } from '../harness/result.ts'
 import { cellText } from '../harness/table.ts'
-import { CHART_STYLE, drawChart, type Series } from '../report/chart.ts'
+import { type Chart, drawChart, type Series } from '../report/chart.ts'
 
 const { CASES = sized('', '3 sites 300/s hot2 '), SEED = '1', CHART } = process.env
 const NAMES = Object.keys(KEYS) as (keyof typeof KEYS)[]
@@ -48,14 +48,13 @@ for (const sites of [3, 5]) {
   }
 }
 if (CHART === '1') {
-  const chart = drawChart({
+  const chart: Chart = {
     title: 'Mean write latency under conflicts; above 1, a leader wins',
     x: { label: 'workload', names: NAMES },
     y: { label: '× ideal leader' },
     series: [...series, { name: 'ideal leader', points: NAMES.map((_, at) => [at, 1]) }],
-  })
-  const styled = chart.replace('>', ` width="640"><style>${CHART_STYLE}</style>`)
-  writeFileSync(join(ROOT, 'docs', 'conflicts.svg'), `${styled}\n`)
+  }
+  writeFileSync(join(ROOT, 'docs', 'conflicts.svg'), `${drawChart(chart, 640)}\n`)
 }
 for (const variant of ['reads', 'shared'] as const) {
   for (const name of ['hot2', 'zipf.99', 'window'] as const) await measure(5, 300, name, variant)

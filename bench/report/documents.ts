@@ -2,7 +2,6 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { HEADLINE, type PartResult, ROOT, type Row } from '../harness/result.ts'
-import { CHART_STYLE } from './chart.ts'
 import { type Comparison, comparisonsOf, etcdWins, MARGIN, numberText, rowOf, summaryOf, where } from './comparisons.ts'
 import { drawRegions } from './regions-chart.ts'
 import { sectionOf } from './sections.ts'
@@ -54,8 +53,7 @@ export function documentsOf(results: readonly PartResult[]): Map<string, string>
       ...headline.flatMap(detailsOf),
     ],
   }
-  const drawing = drawRegions(resultOf('regions').tables, `Emulated links, commit ${commits[0]}`)
-  const chart = drawing.replace('>', ` width="750"><style>${CHART_STYLE}</style>`)
+  const chart = drawRegions(resultOf('regions').tables, `Emulated links, commit ${commits[0]}`)
   const documents = new Map([['bench/results/latency.svg', `${chart}\n`]])
   const fill = (path: string, marker: string, text: string) => {
     const page = documents.get(path) ?? readFileSync(join(ROOT, path), 'utf8')

@@ -1,17 +1,21 @@
+import { format } from 'echarts'
 import type { PartResult, Row } from '../harness/result.ts'
 import { cellText, words } from '../harness/table.ts'
-import { CHART_STYLE, drawChart, escaped } from './chart.ts'
+import { drawChart } from './chart.ts'
 import { rowOf, summaryOf } from './comparisons.ts'
 import { inOrder, sectionOf } from './sections.ts'
 
-const STYLE = `${CHART_STYLE}
+const escaped = format.encodeHTML
+
+const STYLE = `:root{--ink:#1d2430;--faint:#64708a;--rule:#dfe4ec;--ground:#fff}
+@media(prefers-color-scheme:dark){:root{--ink:#e4e9f2;--faint:#98a4ba;--rule:#2f3848;--ground:#12161e}}
 *{box-sizing:border-box}
 body{margin:0 auto;max-width:1440px;padding:24px 16px 64px;background:var(--ground);color:var(--ink);
 font:15px/1.5 system-ui,sans-serif}
 h1{font-size:24px;margin:0 0 4px}h2{font-size:19px;margin:48px 0 4px}
 ul{margin:4px 0 12px;padding-left:20px}p,li{max-width:75ch;margin:4px 0 12px}.about{color:var(--faint);font-size:13px}
 .charts{display:grid;grid-template-columns:repeat(auto-fill,minmax(min(100%,400px),1fr));gap:28px 36px;margin:16px 0}
-.charts svg{display:block;width:100%;max-width:620px}.figure{max-width:900px;margin:16px 0}
+svg{display:block;max-width:100%;height:auto}.figure{margin:16px 0}
 .wide{overflow-x:auto}table{border-collapse:collapse;font-size:13px;font-variant-numeric:tabular-nums}
 th,td{padding:4px 12px 4px 0;border-bottom:1px solid var(--rule);text-align:right;white-space:nowrap}
 th{color:var(--faint);font-weight:500}.text{text-align:left}
@@ -50,7 +54,8 @@ ${tableHtml('headlineFigures', rows)}
 
 function sectionHtml(result: PartResult): string {
   const { title, text, charts, figure } = sectionOf(result)
-  const drawn = charts.filter(({ series }) => series.some(({ points }) => points.length > 0)).map(drawChart)
+  const filled = charts.filter(({ series }) => series.some(({ points }) => points.length > 0))
+  const drawn = filled.map((chart) => drawChart(chart))
   return `<section id="${escaped(result.part)}">
 <h2>${escaped(title)}</h2>
 ${text === '' ? '' : `<p>${escaped(text)}</p>`}

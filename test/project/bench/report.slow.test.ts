@@ -6,7 +6,7 @@ import { median, type PartResult, type Row } from '../../../bench/harness/result
 import { tableLines, words } from '../../../bench/harness/table.ts'
 import { longestGap } from '../../../bench/regions/loads.ts'
 import { briefSummary } from '../../../bench/report/brief-summary.ts'
-import { drawChart, scaleOf, shown } from '../../../bench/report/chart.ts'
+import { drawChart } from '../../../bench/report/chart.ts'
 import { reportPage } from '../../../bench/report/page.ts'
 import { drawRegions } from '../../../bench/report/regions-chart.ts'
 import { quantile } from '../../../src/tools/planner/quantile.ts'
@@ -32,42 +32,41 @@ test('the page embeds the data and makes no requests', () => {
   const page = reportPage([result, cluster])
   const [, data = ''] = /<script type="application\/json" id="data">(.*?)<\/script>/s.exec(page) ?? []
   assert.equal(JSON.parse(data), [result, cluster])
-  assert.equal(page.match(/\b(src|href|url|import)\b\s*[=(]/g), null)
-  assert.equal(new Set(page.match(/https?:[^"\s]+/g)), new Set(['http://www.w3.org/2000/svg']))
+  // `url(#…)` names an element of the page itself.
+  assert.equal(page.match(/\b(src|href|url|import)\b\s*[=(](?!#)/g), null)
+  assert.equal(
+    new Set(page.match(/https?:[^"\s]+/g)),
+    new Set(['http://www.w3.org/2000/svg', 'http://www.w3.org/1999/xlink']),
+  )
   assert.match(page, '<li>It is so, because</li>')
   assert.match(page, 'A &lt;fast&gt; one')
   assert.match(page, '<td class="text">&lt;/script&gt;</td><td>5</td>')
 })
 
-test('points of a chart lie where their values are, and a null interrupts the line', () => {
-  const svg = drawChart({
-    title: 'a',
-    x: { label: 'x' },
-    y: { label: 'ms', log: true },
-    marks: [{ x: 5, text: 'killed' }],
-    series: [
-      {
-        name: 'p99',
-        points: [
-          [0, 1],
-          [5, null],
-          [10, 1000],
-        ],
-      },
-    ],
-  })
-  const [, path = ''] = /<path d="([^"]+)"/.exec(svg) ?? []
-  const places = [...path.matchAll(/M([\d.]+) ([\d.]+)/g)].map(([, x, y]) => [Number(x), Number(y)])
-  assert.is(places.length, 2)
-  const [[left = 0, low = 0] = [], [right = 0, high = 0] = []] = places
-  assert.ok(left < right && low > high, path)
-  const [, mark] = /class="mark" x1="([\d.]+)"/.exec(svg) ?? []
-  assert.is(Number(mark), (left + right) / 2)
-  assert.match(svg, '<title>p99: 1000 ms at 10 x</title>')
+test('points of a chart lie where their values are, and a null or a 0 interrupts a logarithmic line', () => {
+  for (const gap of [null, 0]) {
+    const points = [1, 10, gap, 100, 1000].map((ms, i) => [i, ms] as const)
+    const marks = [{ x: 8, text: 'after {the} <last> point' }]
+    const svg = drawChart({
+      title: '"a"',
+      x: { label: 'x' },
+      y: { label: 'ms', log: true },
+      marks,
+      series: [{ name: 'p99', points }],
+    })
+    const [, path = ''] = /<path d="(M[^"M]+M[^"M]+)" fill="none"[^>]* stroke="#0b62c4"/.exec(svg) ?? []
+    const places = [...path.matchAll(/[ML]([\d.]+) ([\d.]+)/g)].map(([, x, y]) => [Number(x), Number(y)] as const)
+    const [[left = 0, low = 0] = [], [next = 0, higher = 0] = []] = places
+    const steps = places.map(([x, y]) => [(x - left) / (next - left), (y - low) / (higher - low)].map(Math.round))
+    assert.is(steps.join(' '), '0,0 1,1 3,2 4,3')
+    assert.ok(left < next && low > higher, path)
+    assert.match(svg, '>after {the} &lt;last&gt; point</text>')
+    assert.match(svg, 'aria-label="&quot;a&quot;"')
+  }
 })
 
 test('the latency bars of the regions share one scale, and the pauses have their own', () => {
-  const svg = drawRegions({
+  const tables = {
     latencies: [
       { system: 'epaxos', keys: 'own', site: 'A', p50Ms: 20 },
       { system: 'etcd', keys: 'own', site: 'A', p50Ms: 100 },
@@ -77,27 +76,19 @@ test('the latency bars of the regions share one scale, and the pauses have their
       { system: 'epaxos', frozen: 'A', pauseMs: 200 },
       { system: 'etcd', frozen: 'A', pauseMs: 2000 },
     ],
-  })
-  const bars = [...svg.matchAll(/class="(s\d)"[^>]* width="(\d+)"[^>]*\/><text[^>]*>([\d,]+) ms/g)]
-  assert.equal(
-    bars.map((bar) => bar.slice(1).join(' ')),
-    ['s0 13 20', 's1 65 100', 's0 130 200', 's0 13 200', 's1 130 2,000'],
-  )
+  }
+  const svg = drawRegions(tables)
+  const all = (pattern: RegExp) => [...svg.matchAll(pattern)].map(([, found]) => found)
+  assert.equal(all(/d="M[\d. ]+l([\d.]+) 0l0 12l/g), ['13', '65', '130', '13', '130'])
+  assert.equal(all(/>([\d,]+) ms</g), ['20', '100', '200', '200', '2,000'])
+  assert.is(drawRegions(tables), svg, 'the same results give the same file')
 })
 
 test('a pause counts from the failure, and until the end if no write follows', () => {
   assert.equal([longestGap([1, 17, 18], 10, 20), longestGap([11, 12, 50], 10, 20), longestGap([], 10, 20)], [7, 8, 10])
 })
 
-test('axes have round numbers around the values', () => {
-  const ticks = (log: boolean, ...values: number[]) =>
-    scaleOf({ label: '', log }, values, 0, 100).ticks.map(({ text }) => text)
-  assert.equal(ticks(false, 3, 211_000), ['0', '50k', '100k', '150k', '200k', '250k'])
-  assert.equal([ticks(false, 0).at(-1), ticks(true)], ['1', ['1', '2']])
-  assert.equal(ticks(true, 0.4, 900), ['0.1', '1', '10', '100', '1000'])
-  assert.equal(ticks(true, 3, 40), ['2', '5', '10', '20', '50'])
-  assert.equal(ticks(true, 5), ['5', '10'])
-  assert.equal([shown(0.12345), shown(9999), shown(1.234e6)], ['0.123', '10000', '1.23M'])
+test('the names of columns become words', () => {
   assert.equal(['p999Ms', 'cpuMicrosPerCommand', 'readsPercent'].map(words), [
     'p99.9 ms',
     'CPU µs per command',
