@@ -6,9 +6,9 @@
  * waits for ever for a handle that was left open.
  */
 import { writeSync } from 'node:fs'
+import { registerHooks } from 'node:module'
 import { pathToFileURL } from 'node:url'
 import type { TestEvent } from '../../support/events.ts'
-import { recordCoverage } from '../coverage/record.ts'
 import { tierOf } from './selection.ts'
 import { useSteadyTime } from './steady-time.ts'
 
@@ -26,11 +26,11 @@ const GRACE_MS = 1000
 const FILE_GRACES = 10
 const EVENTS_FD = 3
 
-const [, , file = '', module = file] = process.argv
+const [, , file = '', bundle = file] = process.argv
 // This process may run without the loader, but TypeScript programs that a test starts need it.
 process.execArgv = ['--import', new URL('../../../scripts/typescript.mjs', import.meta.url).href]
 if (tierOf(file) === 'fast') useSteadyTime()
-if (process.env.EPAXOS_COVERAGE) recordCoverage(process.env.EPAXOS_COVERAGE)
+const module = process.env.NODE_V8_COVERAGE ? unbundled(file) : bundle
 // Tests report volumes in tight loops, so those are summed and sent at the end.
 const volumes = new Map<string, number>()
 globalThis.EPAXOS_ON_TEST_EVENT = (event) => {
@@ -58,6 +58,20 @@ process.exitCode = failed > 0 ? 1 : 0
 look(FILE_GRACES)
 // `process.exit` right after heavy work can deadlock with a compiler thread of V8 (nodejs/node#54918).
 process.once('beforeExit', () => report([]))
+
+/**
+ * Prepares the process to run a test file from its sources, for `npm run coverage`. c8 12 would count the code that a
+ * bundle omits as covered.
+ */
+function unbundled(file: string): string {
+  // The programs that a test starts are bundles, and would each store their source maps.
+  delete process.env.NODE_V8_COVERAGE
+  const suite = new URL('../../support/suite.ts', import.meta.url).href
+  registerHooks({
+    resolve: (name, context, next) => next(name === 'uvu' && context.parentURL !== suite ? suite : name, context),
+  })
+  return file
+}
 
 /** Checks for open handles after the grace period. */
 function look(graces: number): void {

@@ -31,7 +31,7 @@ function sourceMapOf(bundle: string): SourceMap | null {
 }
 
 /** Returns the source map at the end of the text of a bundle. Throws if there is none. */
-export function inlineSourceMap(text: string): SourceMapPayload {
+function inlineSourceMap(text: string): SourceMapPayload {
   const [, base64 = ''] = INLINE_MAP.exec(text) ?? []
   return JSON.parse(Buffer.from(base64, 'base64').toString())
 }
