@@ -11,7 +11,7 @@ The role in the table must cover all keys. Where there is none, each key that a 
 /** What each request does. The page cannot be generated unless these are exactly the requests that `RULES` allows. */
 const REQUESTS: Readonly<Record<string, string>> = {
   'GET /kv/KEY': '200 with the value, or 404',
-  'PUT /kv/KEY': '204; the body is the value. With `?ttl=SECONDS`, the key expires',
+  'PUT /kv/KEY': '204; the body is the value. With `?ttl=SECONDS`, the key expires; `?ttl=keep` keeps its TTL',
   'DELETE /kv/KEY': '204, or 404 if the key did not exist',
   'POST /kv/KEY/increment': '200 with the new value, or 409; the body is the integer to add, or empty for 1',
   'GET /list/KEY': '200 with the contents, or 409. Likewise for `hash`, `set`, `sorted-set` and `stream`',

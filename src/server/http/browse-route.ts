@@ -9,7 +9,7 @@ import { type KeyPage, MAX_PAGE_ELEMENTS } from '../../tools/dashboard/key-page.
 import { jsonOf } from './collection-routes.ts'
 import { jsonBytes } from './json.ts'
 import { type HttpCall, NO_KEY, read } from './key-routes.ts'
-import { fieldsOf, limitOf, malformed, parseConsistency } from './request.ts'
+import { etagOf, fieldsOf, limitOf, malformed, parseConsistency } from './request.ts'
 
 const DEFAULT_LIMIT = 100
 
@@ -112,6 +112,11 @@ export function browseKey(key: Uint8Array, call: HttpCall): void {
 
 /** The first read finds the type and size of the key, which determine the command that reads the page. */
 async function pageOf(request: BrowseRequest, call: HttpCall): Promise<object> {
+  if (request.consistency === 'min') {
+    // A sequence cannot be a `min` read. But once a single command has waited for the token, the local state reflects it.
+    await new Promise((resolve) => read(statCommand(request.key, { time: false }), 'min', call, resolve))
+    return await pageOf({ ...request, consistency: 'stale' }, call)
+  }
   const first = await readKey(request, call)
   if (first === null) throw TOO_LARGE
   const { type, length, memoryBytes } = first.metadata
@@ -168,6 +173,7 @@ function metadataOf([first, ...results]: readonly CommandResult[]): Omit<KeyPage
     ttlMs: stat.expiresAt === null ? null : (stat.remainingMs ?? 'unknown'),
     length: type === 'string' ? stat.length : (replyTo(PAGERS[type].lengthCommand) as number),
     memoryBytes: replyTo('memory|usage') as number,
+    etag: etagOf(stat.tag),
   }
 }
 

@@ -139,6 +139,14 @@ export function jsonBytes(name: string, bytes: Uint8Array): Fields {
   return readable === null ? { [`${name}64`]: Buffer.from(bytes).toString('base64') } : { [name]: readable }
 }
 
+/** Like {@link jsonBytes}, for at most the first `maxBytes`. Text is cut between two characters, and so stays text. */
+export function jsonStart(name: string, bytes: Uint8Array, maxBytes: number): Fields {
+  let end = maxBytes
+  // A character has up to three continuation bytes.
+  while (end > maxBytes - 3 && (bytes[end] ?? 0) >> 6 === 0b10) end--
+  return jsonBytes(name, bytes.subarray(0, end))
+}
+
 /** The JSON that `GET /watch` sends for a change. */
 export function changeJson({ type, expired, keyBytes, keyType, valueBytes }: Change): Fields {
   if (valueBytes === null) return { ...jsonBytes('put', keyBytes), type: keyType, omitted: true }

@@ -68,7 +68,8 @@ export class HttpReply {
   #heldBytes = 0
   /** Whether the body has had to wait for its admission or its memory. */
   hasWaited = false
-  readonly #headers: Record<string, string> = {}
+  /** A cache would keep data after its user has signed out, and could return a value that is no longer current. */
+  readonly #headers: Record<string, string> = { 'Cache-Control': 'no-store' }
   #ended: () => void = () => {}
 
   /** @param expected the client waits for `100 Continue` before it sends the body */
@@ -233,8 +234,8 @@ export class HttpReply {
   async pieces(type: ContentType, next: () => Promise<string | null>, gone: () => void): Promise<void> {
     const { response } = this
     // Without these headers, nginx and any compressing proxy would buffer several KiB before forwarding them.
-    const asTheyCome = { 'Cache-Control': 'no-store, no-transform', 'X-Accel-Buffering': 'no' }
-    if (!this.#begin({ 'Content-Type': type, ...asTheyCome })) return
+    this.setHeader('Cache-Control', 'no-store, no-transform')
+    if (!this.#begin({ 'Content-Type': type, 'X-Accel-Buffering': 'no' })) return
     response.once('close', gone)
     // A variable of this function would retain each piece, uncounted, until the next one.
     const send = (piece: string | null) => piece !== null && this.#writeHeld(Buffer.from(piece)).then(() => true)

@@ -6,6 +6,7 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { KeyStat } from '../../store/encoding/command-results.ts'
 import { type Condition, TAG_BYTES } from '../../store/encoding/commands.ts'
 import { Role } from '../../store/encoding/roles.ts'
+import type { SetOptions } from '../../store/encoding/string-commands.ts'
 
 /** The total size limit for the headers of a request; beyond it, the response is 431. */
 export const MAX_HEADER_BYTES = 16 << 10
@@ -341,21 +342,25 @@ export function checkNoRead(query: string): void {
   if (consistency !== 'linearizable') throw malformed(`consistency=${consistency} is only valid for reads`)
 }
 
-/** The TTL of `PUT /kv/KEY?ttl=SECONDS`, in ms; undefined if there is none. Throws `malformed`. */
-export function ttlOf(query: string): number | undefined {
-  if (query === '') return undefined
+/** The TTL that the query of `PUT /kv/KEY` asks for: `ttl=SECONDS`, `ttl=keep`, or none. Throws `malformed`. */
+export function ttlOf(query: string): SetOptions {
+  if (query === '') return {}
   const { ttl: seconds, consistency } = fieldsOf(query, ['ttl', 'consistency'])
-  if (seconds === undefined) return void checkNoRead(query)
+  if (seconds === undefined) {
+    checkNoRead(query)
+    return {}
+  }
   if (consistency !== undefined) throw malformed('invalid query for PUT: ttl excludes consistency')
+  if (seconds === 'keep') return { ttl: 'keep' }
   const ms = SECONDS.test(seconds) ? Math.round(Number(seconds) * 1000) : 0
-  if (ms >= 1) return ms
-  throw malformed('invalid ttl: must be a number of seconds, at least 0.001')
+  if (ms >= 1) return { ttl: { inMs: ms } }
+  throw malformed('invalid ttl: must be a number of seconds, at least 0.001, or keep')
 }
 
-/** The response headers for a key: its ETag, and its remaining TTL in seconds. */
-export function headersOf({ tag, remainingMs }: KeyStat): Record<string, string> {
-  const ttl = remainingMs === null ? {} : { 'Epaxos-Ttl': (remainingMs / 1000).toFixed(3) }
-  return { ETag: etagOf(tag), ...ttl }
+/** The response headers for a key: its ETag and, if it expires, its remaining TTL in seconds or `unknown`. */
+export function headersOf({ tag, expiresAt, remainingMs }: KeyStat): Record<string, string> {
+  if (expiresAt === null) return { ETag: etagOf(tag) }
+  return { ETag: etagOf(tag), 'Epaxos-Ttl': remainingMs === null ? 'unknown' : (remainingMs / 1000).toFixed(3) }
 }
 
 /** Whether the `If-None-Match` of a GET names this ETag. */
@@ -363,7 +368,7 @@ export function matchesEtag(header: string, etag: string | undefined): boolean {
   return header.replace(WEAK, '') === etag
 }
 
-function etagOf(tag: Uint8Array): string {
+export function etagOf(tag: Uint8Array): string {
   return `"${Buffer.from(tag).toString('hex')}"`
 }
 

@@ -31,6 +31,9 @@ export const WITH_VALUES = 1
  * Requests the {@link ScanType} of each key.
  */
 export const WITH_TYPES = 2
+/** Cuts each value after {@link PREVIEW_BYTES} + 1 bytes. The additional byte shows that the value is longer. */
+export const WITH_PREVIEWS = 4
+export const PREVIEW_BYTES = 1024
 
 /** The types of collections, as `TYPE` names them. Only a paged string is stored as one (paged-string.ts). */
 export const TYPES = ['hash', 'set', 'zset', 'list', 'stream', 'string'] as const
@@ -70,13 +73,13 @@ export function assertPrefix(range: KeyRange): void {
 /** Builds a query for a page of keys in byte order. Throws an `EpaxosError` with code `bad_command` or `too_large`. */
 export function pageCommand(
   { prefix = '', after = '', limit = MAX_PAGE_KEYS }: KeyRange = {},
-  values = false,
+  values: boolean | 'preview' = false,
   types = false,
 ): Uint8Array {
   const [start, last] = [keyBytes('prefix', prefix), keyBytes('after', after)]
   const query = new Uint8Array(PAGE_HEADER_BYTES + start.length + last.length)
   query[0] = Query.page
-  query[1] = (values ? WITH_VALUES : 0) + (types ? WITH_TYPES : 0)
+  query[1] = (values ? WITH_VALUES : 0) + (types ? WITH_TYPES : 0) + (values === 'preview' ? WITH_PREVIEWS : 0)
   writeU16(query, 2, start.length)
   writeU16(query, 4, keyCount('limit', limit))
   query.set(start, PAGE_HEADER_BYTES)

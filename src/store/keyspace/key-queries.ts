@@ -10,9 +10,11 @@ import { EMPTY, keyWeight, MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/co
 import {
   MAX_PAGE_KEYS,
   PAGE_HEADER_BYTES,
+  PREVIEW_BYTES,
   Query,
   SCAN_HEADER_BYTES,
   ScanType,
+  WITH_PREVIEWS,
   WITH_TYPES,
   WITH_VALUES,
 } from '../encoding/queries.ts'
@@ -135,7 +137,8 @@ export class KeyQueries implements Queries, Watchable {
       if (left-- === 0 || result.length > PAGE_BYTES) return false
       const isOmitted = isString(records, record) && stringLength(records, record) > MAX_VALUE_BYTES
       const type = isOmitted ? ScanType.collection + PAGED_STRING : scanTypeOf(records, record)
-      const value = hasValues && type === ScanType.string ? stringOf(keyspace, record).subarray() : EMPTY
+      const whole = hasValues && type === ScanType.string ? stringOf(keyspace, record).subarray() : EMPTY
+      const value = flags & WITH_PREVIEWS ? whole.subarray(0, PREVIEW_BYTES + 1) : whole
       result.u32(records.keyLength(record))
       result.u32(value.length + (hasTypes ? type << 24 : 0))
       result.bytes(records.bytes(record), records.keyStart(record), records.valueStart(record))
@@ -253,7 +256,7 @@ function check(bytes: Uint8Array, start: number, end: number): void {
   const prefix = readU16(bytes, start + 2)
   const count = readU16(bytes, start + (isPage ? 4 : 8))
   const after = end - start - header - prefix
-  const isKnown = isPage ? flags <= WITH_VALUES + WITH_TYPES : code === Query.scan
+  const isKnown = isPage ? flags <= WITH_VALUES + WITH_TYPES + WITH_PREVIEWS : code === Query.scan
   const areLengths = prefix <= MAX_KEY_BYTES && after >= 0 && after <= (isPage ? MAX_KEY_BYTES : 0)
   if (isKnown && areLengths && count >= 1 && count <= MAX_PAGE_KEYS) return
   throw new EpaxosError(ErrorCode.badCommand, 'invalid key-value query')

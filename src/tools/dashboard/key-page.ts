@@ -10,6 +10,8 @@ export interface KeyPage {
   readonly length: number
   /** The size of the key as it counts against the memory limit. */
   readonly memoryBytes: number
+  /** For the `If-Match` of a write to `/kv/KEY`. It changes with any element, and with the expiry time. */
+  readonly etag: string
   /** Empty for a string. */
   readonly elements: readonly PageElement[]
   /** The cursor of the next page; null on the last one. */

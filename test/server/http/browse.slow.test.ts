@@ -48,6 +48,24 @@ test('the pages of each type contain every element once, and no page is empty', 
   }
 })
 
+test('the etag of a page makes the deletion of a collection conditional', async () => {
+  const remove = async (etag: string) =>
+    (await ask(replicas.url(1), 'DELETE', '/kv/queue', '', { 'If-Match': etag })).status
+  await run('rpush', 'queue', 'a')
+  const { etag } = await browse('queue')
+  await run('lset', 'queue', '0', 'b')
+  assert.is(await remove(etag), 412)
+  assert.is(await remove((await browse('queue')).etag), 204)
+})
+
+test('a min read sees the write of its token on another replica, and needs a token', async () => {
+  const { headers } = await ask(replicas.url(0), 'POST', '/list/latest/push', '["a"]')
+  const token = { 'Epaxos-Token': `${headers['epaxos-token']}` }
+  const { text } = await ask(replicas.url(1), 'GET', '/browse/latest?consistency=min', '', token)
+  assert.equal(JSON.parse(text).elements, [{ index: 0, value: 'a' }])
+  assert.is(codeOf(await ask(replicas.url(1), 'GET', '/browse/latest?consistency=min')), 'malformed')
+})
+
 test('binary data, infinite scores and repeated stream fields are preserved', async () => {
   const binary = Uint8Array.of(0xff)
   const repeated = [
@@ -74,10 +92,11 @@ test('a string has a length and a TTL, at every consistency', async () => {
   try {
     await single.replica(0).put('text', 'héllo', { ttlMs: 3_600_000 })
     for (const consistency of ['linearizable', 'log', 'stale']) {
-      const { ttlMs, memoryBytes, ...rest } = await browse(`text?consistency=${consistency}`, single.url(0))
+      const { ttlMs, memoryBytes, etag, ...rest } = await browse(`text?consistency=${consistency}`, single.url(0))
       assert.equal(rest, { type: 'string', length: 6, elements: [], next: null })
       assert.is(Math.round(Number(ttlMs) / 3_600_000), 1)
       assert.ok(memoryBytes > 6)
+      assert.is(etag, (await ask(single.url(0), 'HEAD', '/kv/text')).headers.etag)
     }
   } finally {
     await single.close()

@@ -2,7 +2,7 @@ import * as assert from 'uvu/assert'
 import { PrintingMachine } from '../../../src/store/printing.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { serverSuite } from '../../support/servers.ts'
-import { runOnKey } from '../../support/store/sample-collections.ts'
+import { expiryTimeOf, runOnKey } from '../../support/store/sample-collections.ts'
 import { HANG_MS, until } from '../../support/until.ts'
 import { ask, atOnce, codeOf, statusOf } from './ask.ts'
 
@@ -112,6 +112,48 @@ test('a key with a TTL reports the remaining time, and then expires', async () =
   for (const query of ['ttl=', 'ttl=0', 'ttl=-1', 'ttl=x', 'ttl=1&ttl=2', 'ttl=0.0001']) {
     assert.is((await ask(url(), 'PUT', `/kv/brief?${query}`, 'x')).status, 400, query)
   }
+})
+
+test('ttl=keep leaves the expiry time as it is, with and without a condition', async () => {
+  const expiryTime = () => expiryTimeOf(replicas.replica(0), 'kept')
+  const put = (value: string, headers = {}) => ask(url(1), 'PUT', '/kv/kept?ttl=keep', value, headers)
+  assert.is((await put('new', { 'If-None-Match': '*' })).status, 204)
+  assert.is((await ask(url(), 'GET', '/kv/kept')).headers['epaxos-ttl'], undefined)
+  await ask(url(), 'PUT', '/kv/kept?ttl=1000', 'a')
+  const before = await expiryTime()
+  assert.is((await put('b')).status, 204)
+  const { etag } = (await put('c', { 'If-Match': '*' })).headers
+  assert.is((await ask(url(2), 'GET', '/kv/kept')).headers.etag, etag)
+  assert.is((await put('d', { 'If-Match': etag })).status, 204)
+  const late = await put('e', { 'If-Match': etag })
+  assert.equal([late.status, late.headers.etag], [412, undefined])
+  const { text, headers } = await ask(url(2), 'GET', '/kv/kept')
+  assert.equal([text, 'epaxos-ttl' in headers, await expiryTime()], ['d', true, before])
+})
+
+test('no response may be cached', async () => {
+  await ask(url(), 'PUT', '/kv/private', 'x')
+  for (const path of ['/kv/private', '/kv/none', '/browse/private', '/list/none', '/keys', '/status', '/users']) {
+    assert.is((await ask(url(), 'GET', path)).headers['cache-control'], 'no-store', path)
+  }
+  const { etag } = (await ask(url(), 'HEAD', '/kv/private')).headers
+  const { status, headers } = await ask(url(), 'GET', '/kv/private', '', { 'If-None-Match': `${etag}` })
+  assert.equal([status, headers['cache-control']], [304, 'no-store'])
+})
+
+test('a preview cuts long values between characters, and they do not shorten the page', async () => {
+  const values = ['a'.repeat(1 << 20), 'b'.repeat(1 << 20), 'c'.repeat(1024), `dd${'€'.repeat(400)}`, '', 'last']
+  for (const [i, value] of values.entries()) await ask(url(), 'PUT', `/kv/preview/${i}`, value)
+  await ask(url(), 'PUT', '/kv/preview/4', Buffer.alloc(2000, 0xff))
+  const { keys, next } = JSON.parse((await ask(url(), 'GET', '/keys?prefix=preview/&values=preview&limit=5')).text)
+  assert.equal(keys, [
+    { key: 'preview/0', value: 'a'.repeat(1024), truncated: true },
+    { key: 'preview/1', value: 'b'.repeat(1024), truncated: true },
+    { key: 'preview/2', value: 'c'.repeat(1024) },
+    { key: 'preview/3', value: `dd${'€'.repeat(340)}`, truncated: true },
+    { key: 'preview/4', value64: Buffer.alloc(1024, 0xff).toString('base64'), truncated: true },
+  ])
+  assert.is(next, '?prefix=preview/&after=preview/4&limit=5&values=preview')
 })
 
 test('a write can be conditional on an ETag, on presence or on absence', async () => {
