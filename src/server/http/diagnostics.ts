@@ -12,6 +12,7 @@ import { type Packed, pack, type ReplicaStatus, type StreamEvent } from '../../t
 import { builtPages } from './built-pages.ts'
 import { accountFor, historiesOf, type InstancesRequest, PeerQueries } from './peer-queries.ts'
 import { ContentType, type HttpReply } from './reply.ts'
+import { WrittenKeys } from './written-keys.ts'
 
 const MAX_VIEWERS = 16
 
@@ -118,9 +119,11 @@ export class Diagnostics {
       if (this.#steps.length < MAX_STEPS) this.#steps.push(pack(event))
     })
     const flush = setInterval(() => this.#flush(), FLUSH_MS)
-    const vitals = setInterval(() => void this.#sendVitals(), VITALS_MS)
-    setImmediate(() => void this.#sendVitals())
+    const written = new WrittenKeys(this.#replica)
+    const vitals = setInterval(() => void this.#sendVitals(written.sample()), VITALS_MS)
+    setImmediate(() => void this.#sendVitals([]))
     this.#stop = () => {
+      written.stop()
       stopObserving()
       clearInterval(flush)
       clearInterval(vitals)
@@ -136,7 +139,7 @@ export class Diagnostics {
   }
 
   /** Never rejects. */
-  async #sendVitals(): Promise<void> {
+  async #sendVitals(written: readonly object[]): Promise<void> {
     try {
       const [{ responses }, silent] = await Promise.all([
         this.#peers.ask({ what: STATUS }),
@@ -144,7 +147,7 @@ export class Diagnostics {
       ])
       const own = shownStatus(this.#replica)
       const others = [...responses.values()].filter((response) => response !== null) as ReplicaStatus[]
-      this.#sendToViewers({ vitals: { atMs: Date.now(), by: own.id, replicas: [own, ...others], silent } })
+      this.#sendToViewers({ vitals: { atMs: Date.now(), by: own.id, replicas: [own, ...others], silent, written } })
     } catch {
       // A diagnostics failure must not crash the replica; the next update follows in a second.
     }

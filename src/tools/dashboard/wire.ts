@@ -45,6 +45,8 @@ export interface Vitals {
   readonly replicas: readonly ReplicaStatus[]
   /** By id, the states of members that are not connected but still respond on their client ports. */
   readonly silent: Readonly<Record<string, string>>
+  /** A sample of the keys that writes have changed most recently. A long key is cut; one that is not UTF-8 is in base64. */
+  readonly written?: readonly { readonly key?: string; readonly key64?: string }[]
 }
 
 /** The displayed part of the response to `GET /status`. */

@@ -1,4 +1,3 @@
-import { join } from 'node:path'
 import type { Page } from 'playwright-core'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -9,6 +8,7 @@ import { requiring } from '../../support/requirements.ts'
 import { createSamples, runOnKey } from '../../support/store/sample-collections.ts'
 import { addUser } from '../../support/store/users.ts'
 import { some } from '../../support/volumes.ts'
+import { checkDialog, openKey, signIn } from './dialog.ts'
 
 const test = suite('the keys on the page of a replica')
 const browserTest = requiring(test, 'chromium')
@@ -16,27 +16,6 @@ const withPage = sharingBrowser(test)
 
 /** An XSS payload. */
 const HTML = '<img src=x onerror=alert(1)>'
-
-/** Searches for the key, opens its dialog, and waits until its value has been read. */
-async function openKey(page: Page, key: string): Promise<void> {
-  await page.locator('#prefix').fill(key)
-  await page.locator('#keys button').first().getByText(key, { exact: true }).click()
-  await page.locator('#editor[open] #edit-say', { hasNotText: 'Reading…' }).waitFor({ state: 'attached' })
-}
-
-/** Checks the open dialog at phone and desktop width. `SCREENSHOTS=DIR` also saves pictures of it. */
-async function checkDialog(page: Page, name: string): Promise<void> {
-  assert.equal(await faultsOf(page), [], name)
-  await page.emulateMedia({ colorScheme: 'light' })
-  const boxes = page.locator('#editor, #elements-box, #elements tr > *')
-  for (const width of [390, 1280]) {
-    await page.setViewportSize({ width, height: 900 })
-    const overflows = await boxes.evaluateAll((all) => all.some((box) => box.scrollWidth > box.clientWidth + 1))
-    assert.not(overflows, `${name} overflows at ${width} px`)
-    if (process.env.SCREENSHOTS === undefined) continue
-    await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${width}.png`) })
-  }
-}
 
 /** Runs `use` on the dashboard of replica 0, checks that no markup was injected, and closes the replicas. */
 async function withDashboard(replicas: Replicas, use: (page: Page) => Promise<void>): Promise<void> {
@@ -60,7 +39,7 @@ browserTest('a user creates a key, sees it change, and cannot overwrite an unsee
     await page.locator('#key').fill(HTML)
     await page.locator('#value').fill(`${HTML}\n2`)
     await page.locator('#save').click()
-    await untilShown(page.locator('#editor'), 'Saved.')
+    await untilShown(page.locator('#editor'), /^Saved\.$/)
     assert.is(await other.get(HTML), `${HTML}\n2`)
     await other.put(HTML, 'three')
     await untilShown(page.locator('#editor'), 'The value has just changed.')
@@ -71,13 +50,14 @@ browserTest('a user creates a key, sees it change, and cannot overwrite an unsee
     await Promise.all([untilShown(page.locator('#keys'), 'changed'), other.put(HTML, 'four')])
     await untilShown(page.locator('#editor'), 'Another client has changed this key.')
     await page.locator('#save').click()
-    await untilShown(page.locator('#editor'), 'Another client has changed this key.')
+    await untilShown(page.locator('#editor'), 'Not saved. Another client has changed this key.')
+    await page.locator('#discard').click()
     await page.locator('#close').click()
     assert.is(await other.get(HTML), 'four')
     await openKey(page, HTML)
     await page.locator('#delete').click()
     assert.is(await other.get(HTML), 'four')
-    await page.locator('#delete').click()
+    await page.locator('#confirm').click()
     await untilShown(page.locator('#main'), 'No keys with this prefix.')
     assert.is(await other.get(HTML), null)
   })
@@ -116,7 +96,7 @@ browserTest('large and binary values are shown read-only', async () => {
     await openKey(page, 'lines')
     await page.locator('#value').fill('a\nc\n')
     await page.locator('#save').click()
-    await untilShown(page.locator('#editor'), 'Saved.')
+    await untilShown(page.locator('#editor'), /^Saved\.$/)
     assert.is(await replica.get('lines'), 'a\r\nc\r\n')
   })
 })
@@ -166,7 +146,7 @@ browserTest('a collection with markup, long and binary elements is shown as text
     await untilShown(page.locator('#key-summary'), 'TTL 3,')
     await checkDialog(page, 'odd')
     await page.locator('#delete').click()
-    await page.locator('#delete').click()
+    await page.locator('#confirm').click()
     await untilShown(page.locator('#main'), 'No keys with this prefix.')
     await page.locator('#editor').waitFor({ state: 'hidden' })
     await openKey(page, 'text')
@@ -183,9 +163,7 @@ browserTest('a user can read and write what the roles allow, and gets advice for
   await addUser(replicas.replica(0), 'root', 'battery', 'admin')
   await addUser(replicas.replica(0), 'shop', 'correct horse', 'write:shop/', 'read:prices/')
   await withDashboard(replicas, async (page) => {
-    await page.locator('#user').fill('shop')
-    await page.locator('#secret').fill('correct horse')
-    await page.locator('#sign-in [type=submit]').click()
+    await signIn(page, 'shop', 'correct horse')
     await untilShown(page.locator('#top'), 'It requires the read role for all keys.')
     await untilShown(page.locator('#main'), 'You may not read these keys.')
     assert.equal(await faultsOf(page), [])
@@ -197,7 +175,7 @@ browserTest('a user can read and write what the roles allow, and gets advice for
     await openKey(page, 'shop/cart')
     await page.locator('#value').fill('4')
     await page.locator('#save').click()
-    await untilShown(page.locator('#editor'), 'Saved.')
+    await untilShown(page.locator('#editor'), /^Saved\.$/)
   })
 })
 

@@ -1,216 +1,160 @@
-import { keyText } from '../../../consensus/trace/key-text.ts'
-import { the } from './elements.ts'
-import { pathOf } from './key-encoding.ts'
-import { KeyPager } from './key-pager.ts'
-import { ask, Refusal } from './stream.ts'
+/** The dialog in which a key is viewed, edited or deleted. It only presents an {@link Edit}. */
 
-/** Longer values are truncated and read-only. */
-const MAX_CHARACTERS = 100_000
+import { keySummary } from '../key-page.ts'
+import { Edit } from './edit.ts'
+import { element, replaceText, the } from './elements.ts'
+import { keyLabel } from './key-encoding.ts'
+import { showElements } from './key-pager.ts'
+import { ABSENT } from './version.ts'
 
-/** The number of bytes shown of a binary value. */
-const MAX_BYTES = 512
-
-const MAX_KEY_CHARACTERS = 512
-
-/** The second click on the button deletes. */
-const [DELETE, SURE] = ['Delete', 'Yes, delete it']
-
-/** The state of the dialog in which a key is viewed, edited or deleted. */
-
-interface Opened {
-  /** Null for a new key. */
-  readonly key: Uint8Array | null
-  readonly pager: KeyPager | null
-  /** The ETag of the displayed value; empty if there is none. */
-  etag: string
-  /** The content of the value field before the user edited it. */
-  text: string
-  /** The content of the TTL field before the user edited it. */
-  ttl: string
-  /** The value's line ending; text areas normalize it to `\n`. */
-  lineEnd: string
-}
-
-let opened: Opened | null = null
-let isChanging = false
+let opened: Edit | null = null
+/** The edits that were closed with unsaved text or during a write. */
+const closed = new Map<Edit, HTMLElement>()
+/** The `If-Match` of the deletion that awaits confirmation; null for none. */
+let deleting: string | null = null
 
 const dialog = () => the<HTMLDialogElement>('editor')
-const field = () => the<HTMLTextAreaElement>('value')
-const save = () => the<HTMLButtonElement>('save')
-const ttl = () => the<HTMLInputElement>('ttl')
+const input = (id: string) => the<HTMLInputElement>(id)
 
 export function startEditor(): void {
+  the('edit').addEventListener('input', () => {
+    const [name, text, ttl] = [input('key').value, input('value').value, input('ttl').value]
+    opened?.type({ name, text, ttl, removesTtl: input('persist').checked })
+    show()
+  })
   the('edit').addEventListener('submit', (event) => {
     event.preventDefault()
-    void change('PUT')
+    deleting = null
+    void opened?.save(event.submitter === the('overwrite') ? opened.rival : opened.base)
   })
-  the('delete').addEventListener('click', ({ target }) => {
-    const button = target as HTMLButtonElement
-    if (button.textContent === SURE) void change('DELETE')
-    else button.textContent = SURE
+  onClick('discard', (edit) => {
+    edit.discard()
+    if (edit.key === null) close()
+    else the('close').focus()
   })
-  the('close').addEventListener('click', () => dialog().close())
-  the('previous-elements').addEventListener('click', () => void turnPage(-1))
-  the('reload').addEventListener('click', () => void turnPage(0))
-  the('next-elements').addEventListener('click', () => void turnPage(1))
-  dialog().addEventListener('close', () => {
-    // The event is asynchronous, so another key may be open by now.
-    if (dialog().open) return
-    opened?.pager?.close()
-    opened = null
+  // A key that keeps changing could otherwise never be deleted.
+  onClick('delete', ({ base, failure, isDirty }) => askToDelete(failure === 'changed' && !isDirty ? '*' : base?.etag))
+  onClick('keep', () => askToDelete())
+  onClick('confirm', async (edit, { detail: clicks }) => {
+    const etag = deleting
+    // The second click of a double click confirms nothing.
+    if (etag === null || clicks > 1) return
+    askToDelete()
+    if ((await edit.delete(etag)) && edit === opened) close()
+  })
+  onClick('close', close)
+  onClick('previous-elements', (edit) => edit.read(-1))
+  onClick('reload', (edit) => edit.read())
+  onClick('next-elements', (edit) => edit.read(1))
+  // The event is asynchronous, so another key may be open by now.
+  dialog().addEventListener('close', () => dialog().open || switchTo(null))
+}
+
+function onClick(id: string, act: (edit: Edit, event: MouseEvent) => unknown): void {
+  the(id).addEventListener('click', (event) => {
+    if (opened !== null) act(opened, event)
+    show()
   })
 }
 
-export function editNewKey(begin: string): void {
-  open(null)
-  the<HTMLInputElement>('key').value = begin
-  showMessage('')
+function askToDelete(etag: string | null = null): void {
+  deleting = etag
+  show()
+  the(etag === null ? 'delete' : 'keep').focus()
+}
+
+/** Whether leaving the page would lose typed text, or the outcome of a write. */
+export function hasUnsavedEdits(): boolean {
+  return [...closed.keys(), opened].some((edit) => edit?.isDirty || edit?.isWriting)
+}
+
+export function editNewKey(database: number, name: string): void {
+  switchTo(new Edit({ database, name }, show))
   the('key').focus()
 }
 
-export async function editKey(key: Uint8Array): Promise<void> {
-  open(key)
-  showMessage('Reading…')
-  await refreshEditor()
+export function editKey(key: Uint8Array): void {
+  switchTo([...closed.keys()].find((edit) => edit.key?.join() === key.join()) ?? new Edit(key, show))
 }
 
-function open(key: Uint8Array | null): void {
-  opened?.pager?.close()
-  opened = { key, pager: key && new KeyPager(key), etag: '', text: '', ttl: '', lineEnd: '\n' }
-  const isNew = key === null
-  the('key-name').textContent = isNew ? 'New key' : keyText(key, MAX_KEY_CHARACTERS)
-  the('name-it').hidden = !isNew
-  the<HTMLInputElement>('key').disabled = !isNew
-  the('delete').hidden = isNew
-  the('delete').textContent = DELETE
-  ttl().value = ''
-  showValue('')
-  if (!dialog().open) dialog().showModal()
-}
-
-async function turnPage(by: -1 | 0 | 1): Promise<void> {
-  const own = opened
-  try {
-    await own?.pager?.turn(by)
-    if (own === opened) showMessage('')
-  } catch (error) {
-    if (own === opened) showMessage(whyNotRead(error as Error))
-  }
-}
-
-/** Reloads a string if it has changed. A collection is loaded once, so that its rows stay put while they are read. */
+/** Reloads a string. A collection is loaded once, so that its rows stay put while they are read. */
 export async function refreshEditor(): Promise<void> {
-  const own = opened
-  if (own === null || own.key === null || own.pager?.isCollection || isChanging) return
-  try {
-    await own.pager?.turn(0)
-    if (own !== opened) return
-    if (own.pager?.isCollection) return showMessage('')
-    const headers: HeadersInit = own.etag === '' ? {} : { 'If-None-Match': own.etag }
-    const response = await ask(`${pathOf('kv', own.key)}?consistency=stale`, { headers })
-    const bytes = new Uint8Array(await response.arrayBuffer())
-    if (own !== opened || isChanging) return
-    if (document.activeElement !== ttl()) showTtl(response.headers.get('Epaxos-Ttl'))
-    const etag = response.headers.get('ETag') ?? ''
-    if (etag === own.etag) return
-    if (own.etag !== '' && field().value !== own.text) return showMessage(CHANGED)
-    showMessage(own.etag === '' ? '' : 'The value has just changed.')
-    own.etag = etag
-    showBytes(bytes)
-  } catch (error) {
-    // A concurrent refresh may have found a collection, which cannot be read as a string.
-    if (own === opened && !own.pager?.isCollection) showMessage(whyNotRead(error as Error))
+  if (!opened?.base?.isCollection) await opened?.read()
+}
+
+function close(): void {
+  dialog().close()
+  switchTo(null)
+}
+
+function switchTo(edit: Edit | null): void {
+  if (opened?.isDirty || opened?.isWriting) closed.set(opened, itemOf(opened))
+  opened = edit
+  deleting = null
+  // An invalid number reads as empty, so `show` would leave it in the field.
+  input('ttl').value = ''
+  show()
+  if (edit === null) return
+  if (!dialog().open) dialog().showModal()
+  void edit.read()
+}
+
+function itemOf(edit: Edit): HTMLElement {
+  const [item, button] = [element('li'), element('button', titleOf(edit, edit.draft.name))]
+  button.addEventListener('click', () => switchTo(edit))
+  item.append(button, element('span'))
+  the('unsaved').append(item)
+  return item
+}
+
+function titleOf({ key, database }: Edit, name = ''): string {
+  if (key !== null) return keyLabel(key)
+  return `New key ${name}${database === 0 ? '' : ` in database ${database}`}`.trim()
+}
+
+function show(): void {
+  for (const [edit, item] of closed) {
+    const isPending = edit !== opened && (edit.isDirty || edit.isWriting || edit.failure !== null)
+    if (isPending) replaceText(item.lastChild as Node, edit.message || 'Not saved yet.')
+    else if (closed.delete(edit)) item.remove()
   }
+  // The page behind a modal dialog is inert, and on a phone it is covered.
+  const place = the(opened === null ? 'unsaved-place' : 'editor')
+  if (the('unsaved').parentElement !== place) place.append(the('unsaved'))
+  if (opened !== null) showEdit(opened)
 }
 
-const CHANGED = 'Another client has changed this key. Close and reopen it to see the new value.'
-
-function showTtl(seconds: string | null): void {
-  // Keep what the user has typed.
-  if (opened === null || ttl().value !== opened.ttl) return
-  opened.ttl = seconds === null ? '' : String(Math.ceil(Number(seconds)))
-  ttl().value = opened.ttl
-}
-
-function showBytes(bytes: Uint8Array): void {
-  let text: string
-  try {
-    text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)
-  } catch {
-    const shown = Array.from(bytes.subarray(0, MAX_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join(' ')
-    return showFixed(shown, `Binary value, ${bytes.length} bytes.`)
+function showEdit(edit: Edit): void {
+  const { key, draft, base, rival, page } = edit
+  const isCollection = base?.isCollection ?? false
+  const hasTtl = page !== null && page.ttlMs !== null
+  const visible = {
+    'name-it': key === null,
+    string: !isCollection,
+    'persist-box': hasTtl || draft.removesTtl,
+    collection: isCollection,
+    rival: rival !== null && rival !== ABSENT && !rival.isCollection,
+    save: !isCollection,
+    overwrite: rival !== null,
+    discard: edit.isDirty && !edit.isWriting,
+    reload: isCollection,
+    delete: base !== null && base !== ABSENT,
+    confirmation: deleting !== null,
   }
-  if (text.length > MAX_CHARACTERS) {
-    return showFixed(text.slice(0, MAX_CHARACTERS), `Showing the start of ${bytes.length} bytes.`)
-  }
-  showValue(text)
-  // Saving must not alter characters that the user cannot see.
-  if (textToWrite() !== text) showFixed(text, 'The value contains characters that a browser would alter.')
-}
-
-function showFixed(text: string, why: string): void {
-  showValue(text)
-  field().readOnly = true
-  save().disabled = true
-  showMessage(`${why} Use epaxos get and epaxos put to read and write it.`)
-}
-
-function showValue(text: string): void {
-  field().readOnly = false
-  save().disabled = false
-  field().value = text
-  if (opened === null) return
-  opened.text = field().value
-  opened.lineEnd = text.includes('\r\n') ? '\r\n' : '\n'
-}
-
-function textToWrite(): string {
-  return field().value.replaceAll('\n', opened?.lineEnd ?? '\n')
-}
-
-async function change(method: 'PUT' | 'DELETE'): Promise<void> {
-  if (opened === null || isChanging) return
-  isChanging = true
-  showMessage('Writing…')
-  const { etag, key = null } = opened
-  const named = key ?? new TextEncoder().encode(the<HTMLInputElement>('key').value)
-  const isPut = method === 'PUT'
-  // The condition prevents overwriting a value that the user has not seen. Undisplayable values can be deleted.
-  const condition = etag === '' ? (isPut ? { 'If-None-Match': '*' } : {}) : { 'If-Match': etag }
-  const seconds = isPut && ttl().value !== '' ? `?ttl=${ttl().value}` : ''
-  try {
-    const body = isPut ? { body: textToWrite() } : {}
-    await ask(`${pathOf('kv', named)}${seconds}`, { method, headers: condition, ...body })
-    if (method === 'DELETE') return dialog().close()
-    open(named)
-    isChanging = false
-    await refreshEditor()
-    showMessage('Saved.')
-  } catch (error) {
-    const isTaken = key === null && error instanceof Refusal && error.code === 'changed'
-    showMessage(isTaken ? 'This key already exists.' : whyNot(error as Error))
-  } finally {
-    isChanging = false
-  }
-}
-
-function whyNotRead(error: Error): string {
-  return error instanceof TypeError ? 'The replica is not responding.' : whyNot(error)
-}
-
-function whyNot(error: Error): string {
-  if (!(error instanceof Refusal)) {
-    return error instanceof TypeError
-      ? 'The replica is not responding. Check later whether the write was applied.'
-      : error.message
-  }
-  if (error.code === 'changed') return CHANGED
-  if (error.code === 'not_found') return 'This key no longer exists.'
-  if (error.isUnknown) return 'Outcome unknown: the write may have been applied. Check again in a moment.'
-  if (error.code === 'forbidden') return `Not allowed: ${error.message}.`
-  return `Request refused: ${error.message}.`
-}
-
-function showMessage(text: string): void {
-  the('edit-say').textContent = text
+  for (const [id, isVisible] of Object.entries(visible)) the(id).hidden = !isVisible
+  const values = { key: draft.name, value: draft.text, ttl: draft.ttl, 'rival-value': rival?.text ?? '' }
+  // An assignment would move the cursor.
+  for (const [id, value] of Object.entries(values)) if (input(id).value !== value) input(id).value = value
+  input('key').disabled = key !== null
+  input('key').readOnly = edit.isWriting
+  input('value').readOnly = input('save').disabled = input('persist').disabled = !base?.isEditable
+  input('ttl').disabled = !base?.isEditable || draft.removesTtl
+  input('persist').checked = draft.removesTtl
+  const summary = page === null ? (base === null || key === null ? '' : 'This key no longer exists.') : keySummary(page)
+  replaceText(the('key-name'), titleOf(edit))
+  replaceText(the('key-summary'), summary)
+  replaceText(the('ttl-label'), hasTtl ? 'New TTL in seconds (empty: keep it)' : 'TTL in seconds (empty: no expiry)')
+  replaceText(the('question'), deleting === '*' ? 'Delete this key, whatever it holds by now?' : 'Delete this key?')
+  replaceText(the('edit-say'), edit.message)
+  showElements(isCollection ? page : null, edit.cursors.length)
 }

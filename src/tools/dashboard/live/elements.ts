@@ -10,6 +10,11 @@ export function element(name: string, text = '', className = ''): HTMLElement {
   return made
 }
 
+/** Leaves equal text alone, because screen readers announce every replacement. */
+export function replaceText(node: Node, text: string): void {
+  if (node.textContent !== text) node.textContent = text
+}
+
 export type Cell = string | { readonly figure: string }
 
 /** Fills a table: a head, and a row for each of `rows`, whose first cell names it. */

@@ -73,12 +73,6 @@ export function hotKeys(): string[] {
   return hotKeysOf(model)
 }
 
-/** The most recently written keys, truncated, and sorted by name so that they rarely move. */
-export function lastKeys(max: number): string[] {
-  const newest = [...model.all()].sort((a, b) => b.sinceMs - a.sinceMs)
-  return [...new Set(newest.slice(0, 10 * max).flatMap(({ keys }) => keys))].slice(0, max).sort()
-}
-
 function setSpan(): void {
   if (drawing === null) return
   drawing.layout.spanMs = Number(the<HTMLSelectElement>('span').value)

@@ -1,6 +1,6 @@
 import type { Verdict } from '../verdict.ts'
 import type { ReplicaStatus } from '../wire.ts'
-import { element, the } from './elements.ts'
+import { element, replaceText, the } from './elements.ts'
 import type { Refusal } from './stream.ts'
 
 /** Symbols that convey the tone without color. */
@@ -68,14 +68,10 @@ function showMessage({ tone, sentence, meaning, details }: Verdict): void {
   the('top').dataset.tone = tone
   the('sign').textContent = SIGNS[tone]
   document.title = `${SIGNS[tone]} ${sentence}`
-  replaceText('sentence', sentence)
-  replaceText('meaning', meaning)
+  replaceText(the('sentence'), sentence)
+  replaceText(the('meaning'), meaning)
   const list = the('details')
   if (list.innerText !== details.join('\n')) list.replaceChildren(...details.map((text) => element('li', text)))
-}
-
-function replaceText(name: string, text: string): void {
-  if (the(name).textContent !== text) the(name).textContent = text
 }
 
 function linkTo({ id, client, up }: ReplicaStatus['replicas'][number], isHere: boolean): HTMLElement {

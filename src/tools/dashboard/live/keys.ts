@@ -1,9 +1,11 @@
 import { keyText } from '../../../consensus/trace/key-text.ts'
+import { DATABASES, databasePrefix } from '../../../store/encoding/databases.ts'
 import { KEY_TYPES, type KeyPage } from '../key-page.ts'
+import type { Vitals } from '../wire.ts'
 import { editKey, editNewKey, refreshEditor } from './editor.ts'
-import { element, the } from './elements.ts'
+import { element, replaceText, the } from './elements.ts'
 import { isOld } from './headline.ts'
-import { bytesOf } from './key-encoding.ts'
+import { bytesOf, keyLabel, locate, percentEncoded } from './key-encoding.ts'
 import { ask, Refusal } from './stream.ts'
 
 /** The page size of the key list. */
@@ -16,13 +18,9 @@ const SHOWN = 50
  */
 const READ_MS = 1000
 
-/** A larger response indicates large values; from then on only keys are fetched. */
-const MAX_CHARACTERS = 100_000
-
 /** How long a changed key stays highlighted. */
 const MARKED_MS = 5000
 
-const MAX_KEY_CHARACTERS = 512
 const MAX_VALUE_CHARACTERS = 120
 
 /** An entry of `GET /keys`. Data that is not UTF-8 is in base64. */
@@ -48,33 +46,41 @@ let views: ReadonlyMap<string, KeyView> = new Map()
 /** The `after` query parameter of the current page; empty for the first page. */
 let after = ''
 let next = ''
-let withValues = true
 /** Counts requests, so that only the response to the latest is shown. */
 let asked = 0
 let timer = 0
 
 export function startKeys(): void {
   the('search').addEventListener('submit', (event) => event.preventDefault())
-  the('prefix').addEventListener('input', () => turnTo(''))
+  for (let number = 0; number < DATABASES; number++) the('database').append(element('option', String(number)))
+  the('search').addEventListener('input', () => turnTo(''))
   the('first').addEventListener('click', () => turnTo(''))
   the('more').addEventListener('click', () => turnTo(next))
-  the('new').addEventListener('click', () => editNewKey(prefix()))
+  the('new').addEventListener('click', () => editNewKey(database(), prefix()))
 }
 
-/** Shows the recently written keys as buttons that filter the list. */
-export function showWritten(keys: readonly string[]): void {
-  const list = the('written')
-  the('written-box').hidden = keys.length === 0
-  if (keys.join('\n') === [...list.children].map(({ textContent }) => textContent).join('\n')) return
-  const buttons = keys.map((key) => {
-    const button = element('button', key)
+/** Shows the recently written keys as buttons that filter the list, sorted by name so that they rarely move. */
+export function showWritten(written: NonNullable<Vitals['written']>): void {
+  const keys = new Map(written.map(({ key, key64 }) => bytesOf(key, key64)).map((key) => [keyLabel(key), key]))
+  const [list, labels] = [the('written'), [...keys.keys()].sort()]
+  the('written-box').hidden = labels.length === 0
+  if (labels.join('\n') === [...list.children].map(({ textContent }) => textContent).join('\n')) return
+  const buttons = labels.map((label) => {
+    const button = element('button', label)
     button.addEventListener('click', () => {
-      the<HTMLInputElement>('prefix').value = key.replace(/…$/, '')
+      const [number, name] = locate(keys.get(label) as Uint8Array)
+      the<HTMLSelectElement>('database').value = String(number)
+      // The field can hold the name only up to its first byte that is not text on one line.
+      the<HTMLInputElement>('prefix').value = new TextDecoder().decode(name).replace(/[\ufffd\r\n].*/s, '')
       turnTo('')
     })
     return button
   })
   list.replaceChildren(...buttons)
+}
+
+function database(): number {
+  return Number(the<HTMLSelectElement>('database').value)
 }
 
 function prefix(): string {
@@ -83,7 +89,6 @@ function prefix(): string {
 
 function turnTo(behind: string): void {
   after = behind
-  withValues = true
   views = new Map()
   void readKeys()
 }
@@ -106,13 +111,13 @@ export async function readKeys(): Promise<void> {
 }
 
 async function askForKeys(): Promise<{ readonly keys: readonly Entry[]; readonly next: string | null }> {
-  const parts = [`limit=${SHOWN}`, `values=${withValues}`, 'consistency=stale']
+  const parts = [`limit=${SHOWN}`, 'values=preview', 'consistency=stale']
   if (after !== '') parts.push(after)
-  if (prefix() !== '') parts.push(`prefix=${encodeURIComponent(prefix())}`)
-  const text = await (await ask(`/keys?${parts.join('&')}`)).text()
-  if (!withValues || text.length <= MAX_CHARACTERS) return JSON.parse(text)
-  withValues = false
-  return await askForKeys()
+  const start = percentEncoded(
+    Uint8Array.of(...(database() === 0 ? [] : databasePrefix(database())), ...bytesOf(prefix())),
+  )
+  if (start !== '') parts.push(`prefix=${start}`)
+  return await (await ask(`/keys?${parts.join('&')}`)).json()
 }
 
 function show(entries: readonly Entry[], nextQuery: string): void {
@@ -125,6 +130,7 @@ function show(entries: readonly Entry[], nextQuery: string): void {
     // A reinserted element loses the focus.
     if (list.contains(focused)) focused.focus()
   }
+  if (isFirst) list.scrollTo(0, 0)
   next = /after(64)?=[^&]*/.exec(nextQuery)?.[0] ?? ''
   the('more').hidden = next === ''
   the('first').hidden = after === ''
@@ -138,12 +144,13 @@ function nameOf({ key, key64 }: Entry): string {
 function emptyText(): string {
   if (after !== '') return 'There are no more keys.'
   if (prefix() !== '') return 'No keys with this prefix. To create one, choose “New key”.'
+  if (database() > 0) return 'No keys in this database. To create one, choose “New key”.'
   return 'There are no keys yet. To create one, choose “New key”, or run: epaxos put greeting hello'
 }
 
 function viewOf(entry: Entry, isFirst: boolean): KeyView {
   const view = views.get(nameOf(entry)) ?? newView(bytesOf(entry.key, entry.key64), isFirst)
-  const seen = entry.type ?? entry.value ?? entry.value64 ?? view.seen
+  const seen = entry.type ?? entry.value ?? entry.value64 ?? ''
   if (view.seen !== seen) {
     if (view.seen !== null) view.changedMs = performance.now()
     view.seen = seen
@@ -155,8 +162,8 @@ function viewOf(entry: Entry, isFirst: boolean): KeyView {
 
 function newView(key: Uint8Array, isFirst: boolean): KeyView {
   const [item, button, value] = [element('li'), element('button'), element('span', '', 'value')]
-  button.append(element('span', keyText(key, MAX_KEY_CHARACTERS), 'name'), value, element('span', 'changed', 'mark'))
-  button.addEventListener('click', () => void editKey(key))
+  button.append(element('span', keyLabel(key), 'name'), value, element('span', 'changed', 'mark'))
+  button.addEventListener('click', () => editKey(key))
   item.append(button)
   return { item, value, seen: null, changedMs: isFirst ? Number.NEGATIVE_INFINITY : performance.now() }
 }
@@ -180,5 +187,5 @@ function showProblem(error: Error): void {
 }
 
 function showMessage(text: string): void {
-  if (the('keys-say').textContent !== text) the('keys-say').textContent = text
+  replaceText(the('keys-say'), text)
 }

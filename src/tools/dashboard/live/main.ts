@@ -1,13 +1,14 @@
 import { HealthMeter } from '../health.ts'
 import type { StreamEvent, Vitals } from '../wire.ts'
-import { startEditor } from './editor.ts'
+import { hasUnsavedEdits, startEditor } from './editor.ts'
 import { the } from './elements.ts'
 import { showExplanation } from './explanation-panel.ts'
-import { addSteps, hotKeys, lastKeys, showMembers, startGraph } from './graph.ts'
+import { addSteps, hotKeys, showMembers, startGraph } from './graph.ts'
 import { showLost, showRefused, showVerdict } from './headline.ts'
 import { readKeys, showWritten, startKeys } from './keys.ts'
 import { showHealth } from './metrics.ts'
-import { follow, hasSecret, signIn, signOut } from './stream.ts'
+import { endSession, forgetSecret, hasSecret, signIn, startSession } from './session.ts'
+import { follow } from './stream.ts'
 
 /**
  * The dashboard: the state of the cluster as seen by the replica that serves the page.
@@ -17,7 +18,7 @@ import { follow, hasSecret, signIn, signOut } from './stream.ts'
  * text, never as HTML.
  */
 
-const MAX_RECENT_KEYS = 6
+const SIGNED_OUT = 'You are signed out in this tab. Dashboards in other tabs stay signed in.'
 
 const meter = new HealthMeter()
 /** The epoch, and the ids of the members by row. */
@@ -30,6 +31,7 @@ function start(): void {
     lost: showLost,
     refused: (why) => {
       showRefused(why)
+      showWritten([])
       showParts({ cluster: false })
     },
   })
@@ -37,7 +39,7 @@ function start(): void {
 
 function mustSignIn(isKnown: boolean): void {
   the('wrong').textContent = isKnown ? 'Invalid credentials.' : ''
-  signOut()
+  forgetSecret()
   showParts({ signIn: true })
   the('user').focus()
 }
@@ -69,7 +71,7 @@ function takeVitals(vitals: Vitals): void {
   const health = meter.take(vitals, hotKeys())
   showVerdict(health.verdict, own)
   showHealth(health)
-  showWritten(lastKeys(MAX_RECENT_KEYS))
+  showWritten(vitals.written ?? [])
 }
 
 the('sign-in').addEventListener('submit', (event) => {
@@ -77,11 +79,12 @@ the('sign-in').addEventListener('submit', (event) => {
   the('sign-in').hidden = true
   const [user, secret] = ['user', 'secret'].map((id) => the<HTMLInputElement>(id).value)
   signIn(user === '' ? `${secret}` : `${user}:${secret}`)
+  the<HTMLInputElement>('secret').value = ''
+  the('notice').textContent = ''
   start()
 })
 the('sign-out').addEventListener('click', () => {
-  signOut()
-  location.reload()
+  if (!hasUnsavedEdits() || confirm('Sign out, and discard your unsaved edits?')) endSession(SIGNED_OUT)
 })
 the('find').addEventListener('submit', (event) => {
   event.preventDefault()
@@ -89,6 +92,7 @@ the('find').addEventListener('submit', (event) => {
   const path = /^\d+\.\d+$/.test(wanted) ? `/${wanted}` : `?key=${encodeURIComponent(wanted)}`
   void showExplanation(path, wanted)
 })
+the('notice').textContent = startSession(hasUnsavedEdits)
 startGraph()
 startEditor()
 startKeys()

@@ -1,4 +1,5 @@
 import { type StreamEvent, StreamEventReader } from '../wire.ts'
+import { endSession, hasSecret, secret } from './session.ts'
 
 /** The reconnect backoff of the event stream. */
 const FIRST_PAUSE_MS = 500
@@ -7,11 +8,11 @@ const MAX_PAUSE_MS = 8000
 /** The replica sends vitals every second; after this much silence it counts as unreachable. */
 const SILENT_MS = 5000
 
-/** The `sessionStorage` key of the secret. */
-const STORED = 'epaxos-secret'
-
-const NOT_MODIFIED = 304
+const UNAUTHORIZED = 401
 const UNKNOWN = 504
+
+/** Whether the replica has accepted a request of this page, which may therefore hold data. */
+let wasAdmitted = false
 
 interface Listener {
   onEvent(event: StreamEvent): void
@@ -21,18 +22,6 @@ interface Listener {
   lost(why: string): void
   /** The replica refused the stream. It is retried automatically. */
   refused(why: Refusal): void
-}
-
-export function signIn(secret: string): void {
-  sessionStorage.setItem(STORED, secret)
-}
-
-export function signOut(): void {
-  sessionStorage.removeItem(STORED)
-}
-
-export function hasSecret(): boolean {
-  return sessionStorage.getItem(STORED) !== null
 }
 
 /** Follows the event stream, reconnecting as needed, until authentication is required. */
@@ -99,7 +88,8 @@ export class Refusal extends Error {
   constructor(status: number, code: string, message: string) {
     super(message)
     this.code = code
-    this.isUnknown = status === UNKNOWN
+    // An error without a code comes from a proxy, which may have forwarded the request.
+    this.isUnknown = status === UNKNOWN || (code === '' && status >= 500)
   }
 }
 
@@ -109,11 +99,13 @@ export class Refusal extends Error {
  */
 export async function ask(path: string, options: RequestInit = {}): Promise<Response> {
   // A header holds bytes: those of the secret in UTF-8, each as one character.
-  const bytes = String.fromCharCode(...new TextEncoder().encode(sessionStorage.getItem(STORED) ?? ''))
+  const bytes = String.fromCharCode(...new TextEncoder().encode(secret()))
   const headers = { ...options.headers, ...(bytes !== '' && { Authorization: `Bearer ${bytes}` }) }
   // Relative: a proxy may serve the replica below a path.
   const response = await fetch(`.${path}`, { ...options, headers })
-  if (response.ok || response.status === NOT_MODIFIED) return response
+  if (response.status !== UNAUTHORIZED) wasAdmitted = true
+  else if (wasAdmitted) endSession(hasSecret() ? 'Your credentials are no longer valid.' : '')
+  if (response.ok) return response
   const text = await response.text()
   try {
     const { error } = JSON.parse(text) as { readonly error: { readonly code: string; readonly message: string } }

@@ -1,0 +1,239 @@
+import type { Page } from 'playwright-core'
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { type Bytes, putCommand } from '../../../src/store/encoding/commands.ts'
+import { storedKey } from '../../../src/store/encoding/databases.ts'
+import { ask } from '../../server/http/ask.ts'
+import { sharingBrowser, untilShown } from '../../support/browser.ts'
+import { Replicas } from '../../support/clusters/replicas.ts'
+import { requiring } from '../../support/requirements.ts'
+import { expiryTimeOf, runOnKey } from '../../support/store/sample-collections.ts'
+import { until } from '../../support/until.ts'
+import { checkDialog, openKey } from './dialog.ts'
+
+const test = suite('the dashboard loses no edit')
+const browserTest = requiring(test, 'chromium')
+const withPage = sharingBrowser(test)
+const CHANGED = 'Another client has changed this key.'
+
+/** A single replica always knows the agreed time, however busy the machine is. */
+let replicas: Replicas
+test.before(async () => {
+  replicas = await Replicas.open({ count: 1 })
+})
+test.after(() => replicas.close())
+
+const db = () => replicas.replica(0)
+const run = (name: string, key: string, ...args: Bytes[]) => runOnKey(db(), name, key, ...args)
+const says = (page: Page, text: string | RegExp) => untilShown(page.locator('#editor'), text)
+const typed = (page: Page) => page.locator('#value').inputValue()
+
+function dashboardTest(title: string, use: (page: Page) => Promise<void>): void {
+  browserTest(title, () =>
+    withPage(async (page) => {
+      await page.goto(replicas.url(0))
+      await use(page)
+    }),
+  )
+}
+
+/** Clicks Save, and holds its request back until the returned function is called. */
+async function saveSlowly(page: Page): Promise<() => Promise<void>> {
+  const held = Promise.withResolvers<() => Promise<void>>()
+  await page.route('**/kv/*', (route) =>
+    route.request().method() === 'PUT' ? held.resolve(() => route.continue()) : route.continue(),
+  )
+  await page.locator('#save').click()
+  return await held.promise
+}
+
+dashboardTest('an untouched TTL is kept exactly, and a concurrent change of it is a conflict', async (page) => {
+  const save = async (text: string) => {
+    await page.locator('#value').fill(text)
+    await page.locator('#save').click()
+    await says(page, /^Saved\.$/)
+    assert.is(await db().get('ttl'), text)
+  }
+  await db().put('ttl', 'a')
+  await openKey(page, 'ttl')
+  await page.locator('#ttl').fill('500')
+  await page.locator('#ttl').press('Enter')
+  await says(page, /^Saved\.$/)
+  const first = await expiryTimeOf(db(), 'ttl')
+  await save('b')
+  assert.equal(await expiryTimeOf(db(), 'ttl'), first)
+
+  await page.locator('#ttl').focus()
+  await run('expire', 'ttl', '9000')
+  const second = await expiryTimeOf(db(), 'ttl')
+  await says(page, /TTL [89],/)
+  await save('c')
+  assert.equal(await expiryTimeOf(db(), 'ttl'), second)
+
+  await page.locator('#ttl').fill('700')
+  await run('expire', 'ttl', '50000')
+  const third = await expiryTimeOf(db(), 'ttl')
+  await page.locator('#save').click()
+  await says(page, `Not saved. ${CHANGED}`)
+  assert.equal(await expiryTimeOf(db(), 'ttl'), third)
+
+  await page.locator('#persist').check()
+  await page.locator('#overwrite').click()
+  await says(page, 'no TTL')
+})
+
+dashboardTest('text that is typed during a slow save stays, and can be saved next', async (page) => {
+  await db().put('typing', 'a')
+  await openKey(page, 'typing')
+  await page.locator('#value').fill('b')
+  const release = await saveSlowly(page)
+  await page.locator('#value').fill('b, and more')
+  await release()
+  await says(page, /^Saved/)
+  assert.equal([await typed(page), await db().get('typing')], ['b, and more', 'b'])
+  await (await saveSlowly(page))()
+  await says(page, /^Saved\.$/)
+  assert.is(await db().get('typing'), 'b, and more')
+})
+
+dashboardTest(
+  'a slow save that ends after its dialog is closed leaves the next alone, and shows its failure',
+  async (page) => {
+    for (const key of ['succeeds', 'fails']) {
+      await db().put(key, 'a')
+      await openKey(page, key)
+      await page.locator('#value').fill('mine')
+      const release = await saveSlowly(page)
+      await page.locator('#close').click()
+      await page.locator('#new').click()
+      await page.locator('#value').fill('the next one')
+      if (key === 'fails') await db().put(key, 'theirs')
+      await release()
+      await page.getByText('Writing…').waitFor({ state: 'detached' })
+      assert.is(await typed(page), 'the next one')
+      if (key === 'fails') await says(page, `Not saved. ${CHANGED}`)
+      await page.locator('#discard').click()
+    }
+    await untilShown(page.locator('#main'), `Not saved. ${CHANGED}`)
+    assert.equal(await page.locator('#unsaved button').allTextContents(), ['fails'])
+    await page.locator('#unsaved button').click()
+    assert.equal([await typed(page), await db().get('succeeds'), await db().get('fails')], ['mine', 'mine', 'theirs'])
+  },
+)
+
+dashboardTest('a save whose response is lost is reported as unknown, until the page sees its text', async (page) => {
+  await db().put('lost', 'a')
+  await openKey(page, 'lost')
+  await page.locator('#value').fill('b')
+  await page.route('**/kv/*', (route) => route.fulfill({ status: 502 }), { times: 1 })
+  await page.locator('#save').click()
+  await says(page, 'Outcome unknown')
+  await db().put('lost', 'b')
+  await says(page, 'The key now holds your text.')
+})
+
+dashboardTest(
+  'a double click deletes nothing, and neither does a confirmation for a key that has changed',
+  async (page) => {
+    await run('rpush', 'doomed', 'a')
+    await openKey(page, 'doomed')
+    const deletions: string[] = []
+    page.on('request', (request) => request.method() === 'DELETE' && deletions.push(request.url()))
+    await page.locator('#delete').dblclick()
+    await says(page, 'Delete this key?')
+    await checkDialog(page, 'confirmation')
+    assert.equal(deletions, [])
+    await db().put('doomed', 'a string now')
+    await page.locator('#confirm').click()
+    await says(page, `Not deleted. ${CHANGED}`)
+    await says(page, 'string, 12 bytes')
+    assert.equal([await typed(page), await db().get('doomed')], ['a string now', 'a string now'])
+
+    await page.locator('#delete').click()
+    await says(page, 'whatever it holds by now?')
+    await db().put('doomed', 'it keeps changing')
+    await page.locator('#confirm').click()
+    await page.locator('#editor').waitFor({ state: 'hidden' })
+    assert.is(await db().get('doomed'), null)
+  },
+)
+
+dashboardTest('an edit survives Escape, a reload that the user cancels, and a conflict', async (page) => {
+  await db().put('draft', 'a')
+  await openKey(page, 'draft')
+  await page.locator('#value').pressSequentially('mine, ')
+  const text = await typed(page)
+  await page.keyboard.press('Escape')
+  await openKey(page, 'draft')
+  assert.is(await typed(page), text)
+
+  const asked = page.waitForEvent('dialog')
+  await page.evaluate(() => void setTimeout(() => location.reload()))
+  assert.is((await asked).type(), 'beforeunload')
+  await (await asked).dismiss()
+
+  await db().put('draft', 'theirs')
+  await says(page, CHANGED)
+  assert.equal([await typed(page), await page.locator('#rival-value').inputValue()], [text, 'theirs'])
+  await checkDialog(page, 'conflict')
+  await db().delete('draft')
+  await says(page, 'This key has expired or been deleted.')
+  await page.locator('#overwrite').click()
+  await says(page, /^Saved\.$/)
+  assert.is(await db().get('draft'), text)
+})
+
+dashboardTest('the list starts each page at its top, and previews every value beside large ones', async (page) => {
+  await Promise.all(
+    Array.from({ length: 99 }, (_, i) => db().put(`page/${100 + i}`, i < 3 ? 'x'.repeat(1 << 20) : 'v')),
+  )
+  await page.locator('#prefix').fill('page/')
+  await page.locator('#keys li:first-child', { hasText: 'page/100' }).waitFor()
+  const previews = await page.locator('#keys .value').allTextContents()
+  assert.equal(previews, [...Array(3).fill('x'.repeat(120)), ...Array(47).fill('v')])
+  await page.locator('#keys li').last().scrollIntoViewIfNeeded()
+  await page.locator('#more').click()
+  await untilShown(page.locator('#keys'), 'page/150')
+  assert.is(await page.locator('#keys').evaluate((list) => list.scrollTop), 0)
+})
+
+dashboardTest('the list names other databases, and only applied writes count as recently written', async (page) => {
+  await page.locator('#main').waitFor()
+  assert.is((await ask(replicas.url(0), 'PUT', '/kv/refused', 'x', { 'If-Match': '*' })).status, 412)
+  await db().propose(putCommand(storedKey(3, new TextEncoder().encode('cart')), 'tea'))
+  await untilShown(page.locator('#written'), 'cart')
+  assert.not.match(await page.locator('#written').innerText(), 'refused')
+  await page.locator('#written').getByText('cart (database 3)').click()
+  await untilShown(page.locator('#keys'), 'cart (database 3)')
+  await page.locator('#new').click()
+  await page.locator('#key').fill('cart:2')
+  await page.locator('#save').click()
+  await says(page, 'cart:2 (database 3)')
+  assert.is((await ask(replicas.url(0), 'GET', '/kv/%FF%03cart:2')).status, 200)
+})
+
+browserTest('a value that is saved while the agreed time is unknown keeps its TTL', async () => {
+  const three = await Replicas.open({ durability: 'fsync' })
+  const head = async () => (await ask(three.url(0), 'HEAD', '/kv/k?consistency=stale')).headers
+  try {
+    await until(async () => (await ask(three.url(0), 'PUT', '/kv/k?ttl=3000', 'v')).status === 204, 'the agreed time')
+    const expiryTime = await expiryTimeOf(three.replica(0), 'k')
+    await withPage(async (page) => {
+      await page.goto(three.url(0))
+      await openKey(page, 'k')
+      await page.locator('#value').fill('edited')
+      await Promise.all([three.stop(1), three.stop(2)])
+      await says(page, 'TTL unknown')
+      assert.is((await head())['epaxos-ttl'], 'unknown')
+      await three.start(1)
+      await three.ready()
+      await page.locator('#save').click()
+      await says(page, /^Saved\.$/)
+    })
+    assert.equal([await three.replica(1).get('k'), await expiryTimeOf(three.replica(1), 'k')], ['edited', expiryTime])
+  } finally {
+    await three.close()
+  }
+})
+
+test.run()
