@@ -113,7 +113,7 @@ export function browseKey(key: Uint8Array, call: HttpCall): void {
 /** The first read finds the type and size of the key, which determine the command that reads the page. */
 async function pageOf(request: BrowseRequest, call: HttpCall): Promise<object> {
   if (request.consistency === 'min') {
-    // A sequence cannot be a `min` read. But once a single command has waited for the token, the local state reflects it.
+    // A sequence cannot be a `min` read, so a single command waits for the token, and the local state is read next.
     await new Promise((resolve) => read(statCommand(request.key, { time: false }), 'min', call, resolve))
     return await pageOf({ ...request, consistency: 'stale' }, call)
   }

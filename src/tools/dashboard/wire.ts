@@ -45,7 +45,7 @@ export interface Vitals {
   readonly replicas: readonly ReplicaStatus[]
   /** By id, the states of members that are not connected but still respond on their client ports. */
   readonly silent: Readonly<Record<string, string>>
-  /** A sample of the keys that writes have changed most recently. A long key is cut; one that is not UTF-8 is in base64. */
+  /** A sample of the keys that writes have recently changed. A long key is cut, and a binary one is in base64. */
   readonly written?: readonly { readonly key?: string; readonly key64?: string }[]
 }
 
