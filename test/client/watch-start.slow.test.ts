@@ -124,6 +124,18 @@ test('a write that cannot wait longer succeeds, and the watch begins with `compa
     for (const watch of watches) assert.equal(await eventsOf(watch), ['compacted', 'end', 'current'], name)
   }))
 
+test('a token from before that `compacted` was consumed resumes with it, however often', () =>
+  withEach(async (source, cluster, name) => {
+    const accept = refuseWatches(cluster.replica(0), 'not_ready')
+    const watch = source.watch('k')
+    await source.put('k', 'end')
+    accept()
+    await watch.ready
+    const resumed = source.watch('k', { token: source.watch('k', { token: watch.token }).token })
+    assert.equal(await eventsOf(resumed), ['compacted', 'end', 'current'], name)
+    assert.equal(await eventsOf(source.watch('k', { token: resumed.token })), ['end', 'current'], name)
+  }))
+
 test('a start that takes long is no reason for `compacted`, unless a write has passed it', () =>
   withEach(async (source, cluster, name) => {
     const accept = refuseWatches(cluster.replica(0), 'not_ready')

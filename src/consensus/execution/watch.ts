@@ -43,6 +43,9 @@ export const FROM_PRESENT = 'present'
 /** Appended to the token of a position (codec/token.ts), it makes the watch list all keys too. */
 export const LISTING_MARK = 'k'
 
+/** Begins the token of a watch whose first `compacted` is not consumed yet. Replicas never get this part. */
+const COMPACTED_MARK = 'compacted:'
+
 export function encodeWatch(prefix: Uint8Array, token: string): Uint8Array {
   const group = encodeGroup([prefix, new TextEncoder().encode(token)])
   group[GROUP_KIND_AT] = WATCH_KIND
@@ -242,6 +245,7 @@ export class Watch implements AsyncIterable<Change> {
     this.#token = token ?? (present ? FROM_PRESENT : FROM_NOW)
     this.#poll = poll
     this.#ended = end
+    if (token?.startsWith?.(COMPACTED_MARK)) this.#beginCompacted(token.slice(COMPACTED_MARK.length))
     if (this.#token !== FROM_NOW && this.#token !== FROM_PRESENT) this.#ready = Promise.resolve()
     else if (hold !== undefined) {
       const release = hold()
@@ -269,15 +273,20 @@ export class Watch implements AsyncIterable<Change> {
       const { token } = readChanges(result)
       const isPresent = this.#token === FROM_PRESENT
       // A write that has stopped waiting may precede the position.
-      const changes = release() ? [] : [new Change({ type: ChangeType.compacted, key: NOTHING, value: NOTHING })]
-      this.#token = isPresent || changes.length > 0 ? token + LISTING_MARK : token
-      if (!isPresent || changes.length > 0) this.#first.push({ changes, token: this.#token })
+      if (!release()) return this.#beginCompacted(token + LISTING_MARK)
+      this.#token = isPresent ? token + LISTING_MARK : token
+      if (!isPresent) this.#first.push({ changes: [], token })
     } catch (error) {
       this.close()
       throw error
     } finally {
       release()
     }
+  }
+
+  #beginCompacted(token: string): void {
+    this.#token = COMPACTED_MARK + token
+    this.#first.push({ changes: [new Change({ type: ChangeType.compacted, key: NOTHING, value: NOTHING })], token })
   }
 
   /** Covers all changes that were consumed so far. Pass it to another watch of the same prefix to resume from there. */
@@ -305,7 +314,10 @@ export class Watch implements AsyncIterable<Change> {
   async *batches(): AsyncGenerator<ChangeBatch, void, undefined> {
     try {
       await this.ready
-      if (!this.#closed) yield* this.#first.splice(0)
+      for (const batch of this.#closed ? [] : this.#first.splice(0)) {
+        yield batch
+        this.#token = batch.token
+      }
       while (!this.#closed) {
         const result = await this.#next(this.#token)
         if (result === null) return
