@@ -99,9 +99,18 @@ export class Hash extends Collection {
     return Number(await this.change('hdel', ...fields))
   }
 
-  /** Adds an integer to a field; a missing field counts as 0. Resolves with the result, rounded beyond 2⁵³. */
-  async increment(field: Bytes, by = 1): Promise<number> {
-    return Number(await this.change('hincrby', field, by))
+  /**
+   * Adds an integer to a field; a missing field counts as 0. Resolves with the result, as a bigint if `by` is one. A
+   * number cannot hold a result beyond ±(2⁵³−1): the call then rejects with code `too_large`, although it was applied.
+   */
+  async increment(field: Bytes, by?: number): Promise<number>
+  async increment(field: Bytes, by: bigint): Promise<bigint>
+  async increment(field: Bytes, by: number | bigint = 1): Promise<number | bigint> {
+    const result = (await this.change('hincrby', field, typeof by === 'bigint' ? `${by}` : by)) as number | bigint
+    if (typeof by === 'bigint') return BigInt(result)
+    if (typeof result === 'number') return result
+    const why = `the increment was applied, but a number cannot hold its result ${result}: pass a bigint`
+    throw new CommandError(ErrorCode.tooLarge, 'unknown', why)
   }
 
   async size(): Promise<number> {

@@ -2,7 +2,7 @@ import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { utf8 } from '../store/encoding/calls.ts'
 
 /** A decoded RESP reply. `Bulk` is the type of its bulk strings. */
-export type Reply<Bulk = string> = number | string | Bulk | null | readonly Reply<Bulk>[]
+export type Reply<Bulk = string> = number | bigint | string | Bulk | null | readonly Reply<Bulk>[]
 
 /** Maps RESP error prefixes to error codes. */
 const CODES: { readonly [word: string]: ErrorCode } = { WRONGTYPE: ErrorCode.wrongType }
@@ -31,7 +31,8 @@ export class ReplyReader<Bulk> {
     const end = this.#bytes.indexOf(0x0d, this.#at)
     const line = utf8(this.#bytes.subarray(this.#at, end))
     this.#at = end + 2
-    if (kind === ':' || kind === ',') return numberOf(line)
+    if (kind === ':') return Number.isSafeInteger(Number(line)) ? Number(line) : BigInt(line)
+    if (kind === ',') return numberOf(line)
     if (kind === '+') return line
     if (kind === '_') return null
     if (kind === '-') {

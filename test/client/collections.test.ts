@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, connect } from '../../src/client/index.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
-import { throws } from '../support/throws.ts'
+import { rejects, throws } from '../support/throws.ts'
 
 const test = suite('collections of the client')
 let replicas: Replicas
@@ -29,6 +29,15 @@ test('a list keeps its order, and each element is taken once', async () => {
   const taken = await Promise.all([list.shift(), other.list('jobs').shift(), list.pop()])
   assert.equal(taken.sort(), ['a0', 'a1', 'c'])
   assert.equal([await list.length(), await list.pop(), await list.pop(), await list.shift()], [1, 'b', null, null])
+})
+
+test('the increment of a field never rounds its result', async () => {
+  const hash = db.hash('large')
+  assert.is(await hash.increment('n', Number.MAX_SAFE_INTEGER), Number.MAX_SAFE_INTEGER)
+  await rejects(hash.increment('n', 2), 'too_large')
+  assert.is(await hash.increment('n', 2n), 2n ** 53n + 3n)
+  assert.is(await hash.increment('m', -(2n ** 63n)), -(2n ** 63n))
+  assert.is(await hash.increment('small', 1n), 1n)
 })
 
 test('a hash has fields', async () => {
