@@ -1,3 +1,4 @@
+import { setTimeout as pause } from 'node:timers/promises'
 import type { Members } from '../../consensus/node/base/requests.ts'
 import { BackupFile } from '../../consensus/storage/backup-file.ts'
 import { NewFile } from '../../consensus/storage/new-file.ts'
@@ -23,6 +24,8 @@ import type { backup } from '../definitions/commands.ts'
 const PREPARING_MS = 1000
 const PREPARING = 'backup: waiting for the replica, which may need to write a checkpoint first'
 
+const READY_POLL_MS = 100
+
 export async function runBackup(given: ParsedInput<typeof backup.flags>): Promise<number> {
   const target = targetOf(given)
   const signal = stopSignal()
@@ -42,6 +45,7 @@ export async function runBackup(given: ParsedInput<typeof backup.flags>): Promis
       })
       // Another replica may still be in the epoch before.
       target.urls = [target.url]
+      await untilReady(target, signal)
     }
     signal.throwIfAborted()
     const noticeTimer = setTimeout(() => printError(PREPARING), PREPARING_MS)
@@ -106,6 +110,14 @@ async function disableWrites(target: Target): Promise<number> {
   }
   const outcome = response.isRefusal && response.status !== UNKNOWN_STATUS ? 'refused' : 'unknown'
   throw new CommandError(ErrorCode.notReady, outcome, `${target.url}: ${response.message}`)
+}
+
+/** A replica may have to catch up in the epoch that has just begun. Gives up after the timeout, without an error. */
+async function untilReady(target: Target, signal: AbortSignal): Promise<void> {
+  const endMs = performance.now() + target.timeoutMs
+  while (!signal.aborted && performance.now() < endMs && (await ask(target, 'GET', '/readyz')).status === 503) {
+    await pause(READY_POLL_MS)
+  }
 }
 
 export function backupText(path: string, { about, digest, bytes, reader }: BackupFile): string {

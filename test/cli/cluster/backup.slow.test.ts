@@ -74,4 +74,21 @@ test('a stalled response is reported with its timeout, and leaves no partial bac
     assert.match(value.stderr, / did not respond: no response within 300 ms/)
   }))
 
+test('a final backup waits while its replica catches up in the read-only epoch', async () => {
+  let refusals = 3
+  const server = createServer(({ url }, response) => {
+    if (url === '/members') return void response.end(JSON.stringify({ epoch: 1, readOnly: true }))
+    if (refusals-- <= 0) return void response.end('bytes')
+    response.writeHead(503).end(JSON.stringify({ error: { code: 'not_ready', message: 'catching up' } }))
+  })
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+  try {
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+    const { code, stdout, stderr } = await runCli(['backup', '-', '--final', '--url', url])
+    assert.equal([code, stdout], [0, 'bytes'], stderr)
+  } finally {
+    server.close()
+  }
+})
+
 test.run()
