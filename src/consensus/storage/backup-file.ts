@@ -51,8 +51,6 @@ export interface BackupInfo extends StoredVersions {
   readonly replicas: number
   /** The replica's local time, in ISO 8601. */
   readonly takenAt: string
-  /** From format 17 on, true if the cluster was read-only, so that no write follows the backup. */
-  readonly isFinal?: boolean
 }
 
 /** Produces the bytes of a backup piece by piece, in order. The caller owns the returned bytes. */

@@ -41,7 +41,7 @@ export interface RestoreBackupOptions {
   readonly machine: StateMachine | MachineFactory
   /**
    * New fencing tokens of the key-value store are greater than this; 0 continues those of the backup. It must be the
-   * same for every member. Default: at least 10¹², and above all tokens of the old cluster; 0 if the backup is final.
+   * same for every member. Default: at least 10¹², and above all tokens of the old cluster.
    */
   readonly tokenFloor?: number | undefined
   readonly progress?: Progress
@@ -118,7 +118,7 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
     state.executor.restore((section) => reader.chunks(section))
     machine.versioning?.useVersion(clusterVersion)
     machine.keyspace?.adoptBackup(cluster, about.cluster)
-    const { tokenFloor: wanted = about.isFinal ? 0 : undefined } = options
+    const { tokenFloor: wanted } = options
     const tokenFloor =
       wanted === 0 ? 0 : (machine.keyspace?.raiseTokens?.(cluster, wanted, Date.parse(about.takenAt)) ?? 0)
     state.executor.sessions.resetClaims()

@@ -126,10 +126,11 @@ test(
 )
 
 test(
-  'they continue after a final backup, unless a floor is given',
+  'they rise after a final backup too, which may be restored twice or be resumed, unless a floor is given',
   withClusters(async (clusters) => {
     await clusters.draw('old', [JOB], true)
-    assert.is((await clusters.restore('old', 'new')).tokenFloor, 0)
+    assert.is((await clusters.restore('old', 'raised')).tokenFloor, STEP + 1)
+    assert.is((await clusters.restore('old', 'new', { tokenFloor: 0 })).tokenFloor, 0)
     assert.equal(await clusters.draw('new', [JOB, NEW]), [2, 1])
     await clusters.restore('old', 'resumed', { tokenFloor: 500 })
     assert.equal(await clusters.draw('resumed', [JOB, TERM]), [501, 501])
