@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { shown } from '../../consensus/base/input.ts'
 import type { TlsFiles } from '../../consensus/tls/credentials.ts'
-import { readInput, STANDARD_INPUT } from '../../consensus/tls/read-input.ts'
+import { readInput, STANDARD_INPUT, whyUnreadable } from '../../consensus/tls/read-input.ts'
 import { secretLines, whyNotSecret, whyNotSecretFile } from '../../consensus/tls/secrets.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { repeatedName } from '../../server/json.ts'
@@ -282,12 +282,12 @@ export function readObject(path: string, written: string): object {
  * The whole file or standard input, without a byte order mark. Throws an `EpaxosError` with code `configuration` whose
  * message begins with `written`; also if the file is not UTF-8.
  */
-export function readText(path: string, written: string): string {
+export function readText(path: string, written: string, isSecret = false): string {
   let bytes: Uint8Array
   try {
     bytes = readInput(path)
   } catch (error) {
-    throw configurationError(`${written}: ${(error as Error).message}`)
+    throw configurationError(`${written}: ${isSecret ? whyUnreadable(error as Error) : (error as Error).message}`)
   }
   if (!isUtf8(bytes)) throw configurationError(`${written}: ${path} is not UTF-8`)
   return new TextDecoder().decode(bytes)
@@ -341,7 +341,7 @@ export function secretPath({ settings, origins }: GivenSecret): string | undefin
 export function readSecret(given: GivenSecret): string | undefined {
   const path = secretPath(given)
   const written = given.origins.get(path === undefined ? 'secret' : 'secretFile')?.written ?? ''
-  const lines = path === undefined ? [] : secretLines(readText(path, written))
+  const lines = path === undefined ? [] : secretLines(readText(path, written, true))
   const [secret = given.settings.secret] = lines
   const why = secret === undefined ? null : (whyNotSecretFile(lines) ?? whyNotSecret(secret))
   if (why !== null) throw configurationError(`${written}: ${why}`)

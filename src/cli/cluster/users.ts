@@ -80,7 +80,7 @@ async function userOf({
 }
 
 function readPassword(file: string): string {
-  const [line = ''] = readText(file, '--password-file').split(/\r?\n/)
+  const [line = ''] = readText(file, '--password-file', true).split(/\r?\n/)
   if (line !== '' && line.trim() === line) return line
   const why = line === '' ? 'the first line is empty' : 'the password starts or ends with whitespace'
   throw configurationError(`--password-file ${file}: ${why}`)

@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto'
 import { EpaxosError } from '../../core/base/errors.ts'
-import { readInput } from './read-input.ts'
+import { readInput, whyUnreadable } from './read-input.ts'
 
 /** The extended key usage of servers. */
 const SERVER = '1.3.6.1.5.5.7.3.1'
@@ -35,13 +35,14 @@ export function isPem(source: string): boolean {
  * Returns PEM text that is given inline or as a file path. Throws an `EpaxosError` with code `configuration`.
  * @param what names the content in error messages, e.g. `certificate`
  */
-export function readPem(source: string, what: string): string {
+export function readPem(source: string, what: string, isSecret = false): string {
   if (isPem(source)) return source
   let text: string
   try {
     text = new TextDecoder().decode(readInput(source))
   } catch (error) {
-    throw new EpaxosError('configuration', `failed to read the ${what}: ${(error as Error).message}`)
+    const why = isSecret ? whyUnreadable(error as Error) : (error as Error).message
+    throw new EpaxosError('configuration', `failed to read the ${what}: ${why}`)
   }
   if (isPem(text)) return text
   throw new EpaxosError('configuration', `invalid ${what}: ${source} is not in PEM format (no -----BEGIN line)`)

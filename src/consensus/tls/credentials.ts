@@ -144,7 +144,7 @@ function stampOf(found: readonly (Stats | undefined)[]): string {
 
 async function load(files: TlsFiles, host: string): Promise<Loaded> {
   const cert = readPem(files.cert, 'certificate')
-  const key = unencrypted(readPem(files.key, 'key'))
+  const key = unencrypted(readPem(files.key, 'key', true))
   const ca = readPem(files.ca, 'CA certificate')
   const chain = certificatesIn(cert, 'certificate')
   const caCertificates = certificatesIn(ca, 'CA certificate')

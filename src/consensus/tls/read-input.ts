@@ -12,3 +12,12 @@ export function readInput(path: string): Uint8Array {
   input ??= readFileSync(0)
   return input
 }
+
+/**
+ * Describes why a file with a secret could not be read. If its path leads nowhere, it is left out: it may be the secret
+ * itself, which was given in its place.
+ */
+export function whyUnreadable({ code, message }: NodeJS.ErrnoException): string {
+  const leadsNowhere = code === 'ENOENT' || code === 'ENOTDIR' || code === 'ENAMETOOLONG'
+  return leadsNowhere ? `${code}: no such file (its path is not shown, in case it is the secret itself)` : message
+}

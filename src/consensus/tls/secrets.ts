@@ -1,9 +1,10 @@
 import { isUtf8 } from 'node:buffer'
 import { scrypt } from 'node:crypto'
+import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import { readInput, STANDARD_INPUT } from './read-input.ts'
+import { readInput, STANDARD_INPUT, whyUnreadable } from './read-input.ts'
 
 /** A shorter secret is refused: an empty one, from an unset variable, would authenticate anyone. */
 export const MIN_SECRET_BYTES = 8
@@ -49,7 +50,10 @@ export class SecretFile {
     const file = new SecretFile(path)
     await file.#load()
     if (file.refusal === null) return file
-    throw new EpaxosError(ErrorCode.configuration, `invalid secret file ${path}: ${file.refusal}`)
+    throw new EpaxosError(
+      ErrorCode.configuration,
+      `invalid secret file${existsSync(path) ? ` ${path}` : ''}: ${file.refusal}`,
+    )
   }
 
   private constructor(path: string) {
@@ -80,7 +84,7 @@ export class SecretFile {
       if (text !== before) await this.#use(text)
       this.refusal = null
     } catch (error) {
-      this.refusal = (error as Error).message
+      this.refusal = whyUnreadable(error as Error)
     }
     return this.#text !== before
   }
