@@ -3,7 +3,7 @@ import { Details, DIRECT, EXECUTED, Instance, LEADS, OPEN, replicas, vectorOf, W
 import { Stack } from './memory'
 import { rowAt } from './rows'
 import { sort } from './sort'
-import { dequeue, isBlocked, stopWaiting, waitFor, waitForPayloads, wakeWaiters } from './waiting'
+import { dequeue, rootOf, stopWaiting, waitFor, waitForPayloads, wakeWaiters } from './waiting'
 
 // Tarjan's algorithm with an explicit stack. It aborts as soon as it finds a blocker; each instance on its stack then
 // waits for its successor on the path to the blocker. Components that were complete by then stay complete.
@@ -91,11 +91,21 @@ function resolve(x: Instance, first: u32): bool {
     waitFor(x, changetype<Instance>(obstacle), Wait.commit)
     return false
   }
-  for (let i = first; i < edges.length; ++i) {
+  const end = edges.length
+  let deferred = first
+  for (let i = first; i < end; ++i) {
     const y = changetype<Instance>(edges.get(i))
-    if (y.wait == Wait.nothing || !isBlocked(y)) continue
-    waitFor(x, y, Wait.execution)
-    return false
+    if (y.wait == Wait.nothing) continue
+    const root = rootOf(y)
+    if (root.wait != Wait.nothing) {
+      waitFor(x, y, Wait.execution)
+      return false
+    }
+    // Edges are followed from the end. The root goes first and `y` last, so that if the root is blocked again, the
+    // search aborts before it has visited the backlog that waits for the root.
+    edges.set(i, edges.get(deferred))
+    edges.set(deferred++, changetype<usize>(y))
+    if (root != x) edges.push(changetype<usize>(root))
   }
   return true
 }

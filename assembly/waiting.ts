@@ -83,13 +83,13 @@ export function wakeByPayloads(): void {
   }
 }
 
-/** Whether `x` waits, directly or through others, for something that has not happened. */
-export function isBlocked(x: Instance): bool {
+/** Returns the root of the tree in which `x` waits. `x` depends on it, and is blocked if the root still waits. */
+export function rootOf(x: Instance): Instance {
   let root = x
   let steps: u32 = 0
   for (; root.wait == Wait.execution; ++steps) root = changetype<Instance>(root.details.waitsOn)
   if (steps > LONG) shorten(x, root)
-  return root.wait != Wait.nothing
+  return root
 }
 
 /**

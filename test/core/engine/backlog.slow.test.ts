@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Engine } from '../../../src/core/engine/engine.ts'
 import { engineWasm } from '../../../src/core/engine/generated/engine-wasm.ts'
-import { loadEngine, MAX_FOOTPRINT_KEYS } from '../../../src/core/engine/index.ts'
+import { type Footprint, loadEngine, MAX_FOOTPRINT_KEYS } from '../../../src/core/engine/index.ts'
 import { type EngineExports, engineImports, WasmEngine } from '../../../src/core/engine/wasm.ts'
 import { throws } from '../../support/throws.ts'
 import { assertWithin, references } from '../../support/time-limits.ts'
@@ -89,6 +89,50 @@ for (const { name, open } of engines) {
       assert.is(engine.pending, 0)
       const { user, system } = process.cpuUsage(started)
       assertWithin((user + system) / 1000, LIMIT_MS, 'CPU time')
+    })
+  }
+}
+
+/** The footprint of an instance in the row that is special, and in the two others. */
+const SHAPES: Record<string, (isSpecial: boolean, at: number) => Footprint> = {
+  'one row writes what the others read': (isSpecial) => (isSpecial ? write(0) : read(0)),
+  'one row has barriers': (isSpecial, at) => (isSpecial ? barrier : write(at)),
+  'one row has barriers and writes what the others read': (isSpecial, at) => {
+    return isSpecial ? (at % 2 === 0 ? write(0) : barrier) : read(0)
+  },
+}
+
+/** Instances are numbered as the rows propose them in turn. */
+const COMMIT_ORDERS: Record<string, (all: number[]) => number[]> = {
+  'from the start': (all) => all,
+  'from the end': (all) => all.toReversed(),
+  'row by row from the end': (all) => all.toReversed().sort((a, b) => (a % 3) - (b % 3)),
+}
+
+for (const [shape, footprintOf] of Object.entries(SHAPES)) {
+  for (const [order, arrange] of Object.entries(COMMIT_ORDERS)) {
+    backlog(`wasm: ${shape}, committed ${order}`, async () => {
+      const all = Array.from({ length: 3 * Math.ceil(LENGTH / 3) }, (_, at) => at)
+      const [slotOf, commits] = [(at: number) => Math.floor(at / 3) + 1, arrange(all)]
+      for (const special of [0, 2]) {
+        for (const mode of ['executed at the end', 'executed after each commit', 'as one component']) {
+          const engine = await loadEngine({ replicas: 3 })
+          const started = process.cpuUsage()
+          const deps = all.map((at) => {
+            const known = engine.dependencies(at % 3, slotOf(at), footprintOf(at % 3 === special, at))
+            if (mode !== 'as one component') return known
+            return known.map((slot, row) => (row === at % 3 ? slot : Math.min(slotOf(at) + 1, all.length / 3)))
+          })
+          for (const at of commits) {
+            engine.commit(at % 3, slotOf(at), deps[at] as number[])
+            if (mode !== 'executed at the end') engine.execute()
+          }
+          engine.execute()
+          assert.is(engine.pending, 0)
+          const { user, system } = process.cpuUsage(started)
+          assertWithin((user + system) / 1000, LIMIT_MS, `CPU time for row ${special}, ${mode}`)
+        }
+      }
     })
   }
 }

@@ -5,22 +5,34 @@ import { freshSeed, Random } from '../../support/random.ts'
 import { reduced, rounds, volume } from '../../support/volumes.ts'
 import { Pair } from './pair.ts'
 import { Reborn } from './reborn.ts'
-import { drawShape, Schedule } from './schedule.ts'
+import { drawShape, type Role, Schedule, type Shape } from './schedule.ts'
 
 const differential = suite('engine: differential')
 
 const OPERATIONS = rounds(reduced(130_000, 16_000))
 
-for (const [name, firstSeed] of [
-  ['fixed', 20_251_121],
-  ['fresh', freshSeed()],
+/** One row has the first role, and the others the second. Edges to a backlog of the latter are omitted (edges.ts). */
+function backlogOf(one: Role, others: Role): (random: Random) => Shape {
+  return (random) => {
+    const [replicas, window] = [2 + random.below(4), random.pick([30, 80])]
+    const special = random.below(replicas)
+    const roles = Array.from({ length: replicas }, (_, row) => (row === special ? one : others))
+    return { ...drawShape(random), replicas, window, roles }
+  }
+}
+
+for (const [name, firstSeed, draw] of [
+  ['fixed shapes', 20_251_121, drawShape],
+  ['fresh shapes', freshSeed(), drawShape],
+  ['backlogs in which one row writes what the others read', freshSeed(), backlogOf('writer', 'reader')],
+  ['backlogs in which one row has barriers', freshSeed(), backlogOf('barrier', 'keys')],
 ] as const) {
-  differential(`wasm and reference return the same results, from the ${name} seed ${firstSeed} on`, async () => {
+  differential(`wasm and reference return the same results for ${name}, from seed ${firstSeed} on`, async () => {
     const reached = { inComponents: 0, executions: 0, blocked: 0 }
     let operations = 0
     for (let seed = firstSeed; operations < OPERATIONS; seed++) {
       const random = new Random(seed)
-      const shape = drawShape(random)
+      const shape = draw(random)
       const pair = new Pair(await loadEngine({ replicas: shape.replicas }), new ReferenceEngine(shape.replicas))
       const schedule = new Schedule(random, shape, pair)
       try {

@@ -22,7 +22,12 @@ export interface Shape {
   readonly arbitrary: number
   /** When this many instances are unexecuted, the schedule commits and executes everything. */
   readonly window: number
+  /** What most instances of each row are. The rest, and all if this is absent, follow the probabilities above. */
+  readonly roles?: readonly Role[]
 }
+
+/** A writer and a reader have the same key; `keys` is an instance without a role. */
+export type Role = 'writer' | 'reader' | 'barrier' | 'keys'
 
 export function drawShape(random: Random): Shape {
   const replicas = 1 + random.below(9)
@@ -119,7 +124,7 @@ export class Schedule {
     const instance: Planned = {
       row,
       slot: slots.length + 1,
-      footprint: this.#footprint(),
+      footprint: this.#footprintIn(row),
       stage: 'hole',
       entered: false,
       deps: null,
@@ -251,6 +256,12 @@ export class Schedule {
       this.#floor[row] = floor + this.#random.below(executed - floor + 1)
     }
     this.#engine.truncate([...this.#floor])
+  }
+
+  #footprintIn(row: number): Footprint {
+    const role = this.#shape.roles?.[row] ?? 'keys'
+    if (role === 'keys' || this.#chance(0.1)) return this.#footprint()
+    return role === 'barrier' ? Uint32Array.of(EVERYTHING) : Uint32Array.of(role === 'writer' ? 1 : 0, 0, 0)
   }
 
   #footprint(): Footprint {
