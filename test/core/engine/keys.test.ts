@@ -19,6 +19,19 @@ test('a string stands for its UTF-8 encoding', () => {
   assert.not.equal(footprintOf('alice'), footprintOf('bobby'))
 })
 
+test('so does a long string, wherever its characters end, and one with an unpaired surrogate', () => {
+  for (const last of ['', 'a', 'é', '€', '😀', '\ud83d', '\ude00a'])
+    for (const length of [0, 191, 192, 4091, 4092, 4093, 4094, 4095, 4096, 4097, 20_000]) {
+      const key = 'k'.repeat(length) + last
+      assert.equal(footprintOf(key), footprintOf(Buffer.from(key)), `${length} and ${JSON.stringify(last)}`)
+    }
+})
+
+test('a range may lack its start or its end', () => {
+  assert.equal(footprintOf(Buffer.from('(alice'), 1), footprintOf('alice'))
+  assert.equal(footprintOf(Buffer.from('alice)'), undefined, 5), footprintOf('alice'))
+})
+
 test('anything that is not a key is refused, instead of hashed as some other key', () => {
   const bytes = Buffer.from('alice')
   const ranges = [
