@@ -14,6 +14,7 @@ import { installedOf, missingRow, type Peer, withServers } from './drivers/serve
 const CONNECTIONS = 192
 const LOW_RATE = 100
 const IN_FLIGHT = 1000
+const LARGE = { connections: 6, bytes: 1 << 20, keys: 10 }
 const PIPELINES = [16, 1]
 
 const FULL = { runs: 3, seconds: 2 }
@@ -27,6 +28,7 @@ const NOTES = [
     `one write in flight each. At low load, ${LOW_RATE} such writes per second arrive at random times.`,
   `Batched: the client of each replica keeps ${IN_FLIGHT.toLocaleString('en')} commands in flight, and sends many in ` +
     "one message. etcd's client does not batch independent requests, so it has no such figure.",
+  `Large: unbatched writes of 1 MiB, on ${LARGE.connections} connections that each overwrite ${LARGE.keys} keys.`,
 ]
 
 await runPart('loopback', measure, NOTES)
@@ -40,15 +42,15 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     await run()
     for (let i = 0; i < runs; i++) table.add(about, await run())
   }
-  const unbatched = async (system: 'epaxos' | 'etcd', { at }: Peer) => {
-    if (!smoke) await warmUp(system, at, CONNECTIONS)
-    const cases = { unbatched: { connections: CONNECTIONS }, low: { connections: 12, rate: LOW_RATE } }
-    for (const [load, flags] of Object.entries(cases)) {
-      await repeat(loads, { system, load, work: 'writes' }, async () => {
-        const latencies = await runLoad(system, at, { seconds, ...flags })
-        return { commandsPerSecond: latencies.length / seconds, ...percentiles(latencies) }
-      })
-    }
+  const writes = (system: 'epaxos' | 'etcd', { at }: Peer, load: string, flags: Record<string, number>) =>
+    repeat(loads, { system, load, work: 'writes' }, async () => {
+      const latencies = await runLoad(system, at, { seconds, ...flags })
+      return { commandsPerSecond: latencies.length / seconds, ...percentiles(latencies) }
+    })
+  const unbatched = async (system: 'epaxos' | 'etcd', servers: Peer) => {
+    if (!smoke) await warmUp(system, servers.at, CONNECTIONS)
+    await writes(system, servers, 'unbatched', { connections: CONNECTIONS })
+    await writes(system, servers, 'low', { connections: 12, rate: LOW_RATE })
   }
   const batched = async (replicas: Replicas) => {
     for (const work of ['writes', 'reads'] as const) {
@@ -68,12 +70,21 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
         )
       }
     })
+  // The large values come last, so that no other load runs beside their checkpoints.
   const onEpaxos = () =>
-    withServers(epaxos.start, (servers) => unbatched('epaxos', servers).then(() => batched(servers.replicas)))
-  const onEtcd = () => withServers(etcd.start, (servers) => unbatched('etcd', servers))
+    withServers(epaxos.start, async (servers) => {
+      await unbatched('epaxos', servers)
+      await batched(servers.replicas)
+      await writes('epaxos', servers, 'large', LARGE)
+    })
+  const onEtcd = () =>
+    withServers(etcd.start, async (servers) => {
+      await unbatched('etcd', servers)
+      await writes('etcd', servers, 'large', LARGE)
+    })
   const { installed, missing } = installedOf('loopback', {
-    etcd: { needs: etcd.needs, seconds: 45, run: onEtcd },
-    epaxos: { needs: null, seconds: 65, run: onEpaxos },
+    etcd: { needs: etcd.needs, seconds: 55, run: onEtcd },
+    epaxos: { needs: null, seconds: 75, run: onEpaxos },
     'epaxos over RESP': { needs: null, seconds: 25, run: () => overResp('epaxos') },
     redis: { needs: REDIS_SERVER, seconds: 25, run: () => overResp('redis') },
   })

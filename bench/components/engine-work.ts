@@ -15,11 +15,11 @@ export interface EngineCase {
 
 /** The hooks that a benchmark task calls around and in each sample; `hash` covers all results of the engine. */
 export interface EngineWork {
-  before(): void
+  before?(): void
   sample(): void
-  after(): void
+  after?(): void
   readonly hash: number
-  /** Keys or edges. */
+  /** Keys, edges or instances. */
   readonly unitsPerSample: number
 }
 
@@ -139,11 +139,11 @@ export function edgesOf(footprints: readonly Footprint[], component = 1): number
 }
 
 /** Replicas propose in turn. */
-function indexOf(instance: number): { row: number; slot: number } {
+export function indexOf(instance: number): { row: number; slot: number } {
   return { row: instance % REPLICAS, slot: Math.floor(instance / REPLICAS) + 1 }
 }
 
-function floorOf(instances: number): Vector {
+export function floorOf(instances: number): Vector {
   return new Array(REPLICAS).fill(instances / REPLICAS)
 }
 
@@ -165,6 +165,6 @@ function scattered(number: number): number {
   return (h ^ (h >>> 16)) >>> 0
 }
 
-function mixed(hash: number, number: number): number {
+export function mixed(hash: number, number: number): number {
   return Math.imul(hash ^ number, 0x01000193) >>> 0
 }

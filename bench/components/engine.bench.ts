@@ -1,13 +1,15 @@
 /**
  * Compares the engines on the same workload: `npm run bench -- engine`. Measures the time per key to compute
  * dependencies, the time per edge to order committed instances, and how both scale. All engines must return the same
- * results; otherwise the figures would compare different work.
+ * results; otherwise the figures would compare different work. A last table times whole instances on the WebAssembly
+ * engine: with keys as text, and in backlogs.
  */
 import type { Engine } from '../../src/core/engine/engine.ts'
 import { loadEngine, ReferenceEngine } from '../../src/core/engine/index.ts'
 import { minMs } from '../harness/mean.ts'
 import { type Run, runPart, type Step } from '../harness/part.ts'
 import { type Row, round, type Tables } from '../harness/result.ts'
+import { BACKLOGS, Instances, type InstancesCase, textKeys } from './engine-instances.ts'
 import { Dependencies, type EngineCase, type EngineWork, Order, REPLICAS } from './engine-work.ts'
 import { typedArrays } from './typed-arrays.ts'
 
@@ -32,11 +34,35 @@ const cases = {
 /** All engines run these cases of `--brief`. The reference's time grows with the number of instances in flight. */
 const briefCases = [10, 100, 1000].map((inFlight) => ({ keysPerInstance: 3, keys: 10 * inFlight, inFlight }))
 
-await runPart('engine', (run) => (run.brief ? measureRatios(run) : measureScaling(run)), [
+await runPart('engine', measure, [
   'Three replicas propose in turn, and write random keys. Times are the fastest samples of tinybench.',
   'JS (typed arrays) is the engine translated to JavaScript: its ratio is the gain from WebAssembly.',
   'The reference is a naive algorithm, written for clarity: its ratio mostly compares algorithms.',
+  'The time per instance covers its keys as text, its dependencies, commit, execution and truncation.',
 ])
+
+async function measure(run: Run): Promise<Tables> {
+  const compared = await (run.brief ? measureRatios(run) : measureScaling(run))
+  return { ...compared, instances: await measureInstances(run) }
+}
+
+async function measureInstances({ smoke, brief, steps }: Run): Promise<Row[]> {
+  const backlogs = smoke ? [300] : brief ? [27_000] : [3000, 27_000, 270_000]
+  const works: [string, InstancesCase][] = [
+    ['one key', { declare: textKeys(1), backlog: 1, commits: 'in order' }],
+    ['ten keys', { declare: textKeys(10), backlog: 1, commits: 'in order' }],
+  ]
+  for (const [name, declare] of Object.entries(BACKLOGS))
+    for (const commits of ['in order', 'reversed'] as const)
+      for (const backlog of backlogs) works.push([name, { declare, backlog, commits }])
+  const rows: Row[] = []
+  const measureCase = async (name: string, work: InstancesCase) => {
+    const { ns } = timed(new Instances(await loadEngine({ replicas: REPLICAS }), work), { smoke, brief })
+    rows.push({ case: name, backlog: work.backlog, commits: work.commits, nsPerInstance: round(ns) })
+  }
+  await steps(works.map(([name, work]) => ({ name, seconds: 1, run: () => measureCase(name, work) })))
+  return rows
+}
 
 async function measureRatios({ smoke, brief }: Run): Promise<Tables> {
   const inJavaScript = await typedArrays(smoke)
@@ -96,14 +122,14 @@ function rowOf(job: string, engine: string, work: EngineCase, ns: number): Row {
   return { engine, ...work, [job === 'order' ? 'nsPerEdge' : 'nsPerKey']: round(ns) }
 }
 
-/** Returns the minimum time per key or edge, and the hash of the first results. */
+/** Returns the minimum time per unit of the work, and the hash of the first results. */
 function timed(work: EngineWork, size: { smoke: boolean; brief?: boolean }): { ns: number; hash: number } {
   let first: number | null = null
   const sample = () => {
     work.sample()
     first ??= work.hash
   }
-  const hooks = { beforeEach: () => work.before(), afterEach: () => work.after() }
+  const hooks = { beforeEach: () => work.before?.(), afterEach: () => work.after?.() }
   const ms = minMs(sample, { ...size, ...hooks, warmupMs: WARMUP_MS })
   return { ns: (ms * 1e6) / work.unitsPerSample, hash: first ?? 0 }
 }

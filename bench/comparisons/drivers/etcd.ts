@@ -51,6 +51,8 @@ export function etcdArgs(id: number, { data, client, peer, members }: Member): s
   const cluster = members.map((address, i) => `m${i}=http://${address}`).join(',')
   return [
     ...['--name', `m${id}`, '--data-dir', data, '--initial-cluster', cluster, '--log-level', 'error'],
+    // etcd keeps every version of a key, so large values would fill its default quota of 2 GiB.
+    `--quota-backend-bytes=${8 * 2 ** 30}`,
     ...['--listen-peer-urls', `http://${peer}`, '--initial-advertise-peer-urls', `http://${members[id]}`],
     ...['--listen-client-urls', `http://${client}`, '--advertise-client-urls', `http://${client}`],
   ]

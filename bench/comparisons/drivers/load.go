@@ -29,7 +29,7 @@ import (
 // A connection to one server: sends a request, and returns when it has its response.
 type connection func(key string) error
 
-const value = "12345678"
+var value string
 
 var reads = flag.Int("reads", 0, "the percentage of requests that are reads; not over HTTP")
 var local = flag.Bool("local", false, "read the state of one member, instead of linearizably")
@@ -125,7 +125,10 @@ func main() {
 	gap := flag.Float64("gap", 0, "ms of rest before each write of a connection")
 	rate := flag.Float64("rate", 0, "writes a second over all connections")
 	seconds := flag.Float64("seconds", 10, "for how long writes are sent")
+	bytes := flag.Int("bytes", 8, "the size of a value")
+	keys := flag.Int("keys", 10000, "the keys of each connection, up to 10000")
 	flag.Parse()
+	value = strings.Repeat("12345678", *bytes/8+1)[:*bytes]
 	duration := time.Duration(*seconds * float64(time.Second))
 	dial, servers := dials[*system], strings.Split(*at, ",")
 	// Connecting must not count towards the duration. etcd's client completes it only with the first write.
@@ -166,7 +169,7 @@ func main() {
 				} else if began.After(end) {
 					break
 				}
-				check(write(fmt.Sprintf("%04d%04d", i, n%10000)))
+				check(write(fmt.Sprintf("%04d%04d", i, n%*keys)))
 				own = append(own, time.Since(began).Seconds()*1000)
 			}
 			all.Lock()

@@ -29,6 +29,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
   engine: {
     dependencies: ['engine', 'keysPerInstance', 'keys', 'inFlight', 'nsPerKey'],
     order: ['engine', 'keysPerInstance', 'keys', 'inFlight', 'component', 'nsPerEdge'],
+    instances: ['case', 'backlog', 'commits', 'nsPerInstance'],
   },
   codec: { codec: ['what', 'work', 'meanNs'] },
   storage: {
