@@ -1,7 +1,8 @@
 /**
  * Runs a BullMQ producer and worker flat out: `[PASSWORD=…] node saturate.mjs HOST PORT SECONDS`. After that time, or
  * on SIGTERM, it stops adding jobs and waits for the rest. It prints its totals as a line of JSON every five seconds
- * and at the end, and exits with 1 if an acknowledged job has not run.
+ * and at the end, and exits with 1 if an acknowledged job has not run. It works with any Redis port, after `npm ci` in
+ * test/server/redis/applications.
  */
 import { randomUUID } from 'node:crypto'
 import { createRequire } from 'node:module'

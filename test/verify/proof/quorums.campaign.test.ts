@@ -24,7 +24,7 @@ const setting = (lacking: number) => `(set-option :sets-ext true) (declare-sort 
   (define-fun some ((S (Set Node))) Bool (> (set.card S) 0))
   (define-fun outside ((S (Set Node))) Bool (not (set.member P S)))`
 
-/** Written again by hand. */
+/** The facts of the model, stated again so that this check shares no translation with the proof. */
 const FACTS = {
   slowMeet: '(=> (slow Q) (slow R) (some (set.inter Q R)))',
   fastIsSlow: '(=> fast (not W) (slow F))',

@@ -63,6 +63,8 @@ export interface BackUpSurvivorOptions {
  * Writes a backup from the data directory of a stopped replica, for a cluster that has lost its quorum, has diverged,
  * or cannot get past a poison command (docs/backup.md). The backup lacks the writes that this replica had not executed.
  * If the machine replays the journal to another state than the replica had, that is reported as a process warning.
+ * The result's `mayBeLost` lists the instances (`row.slot`) that the directory knows of but the backup lacks, as
+ * `committed`, `undecided` and `skipped`.
  *
  * @throws EpaxosError `exists`, `foreign_directory`, `locked` while the replica runs, `corrupt`, `disk_full`,
  *   `storage`, or `configuration`, also for an instance in `skip` that is unknown or already in the checkpoint

@@ -6,7 +6,7 @@ import { batch } from '../../../support/formats/batches.ts'
 import { conformingSuite } from '../../../verify/proof/conformance/consensus/conforming.ts'
 import { Story } from '../story.ts'
 
-/** Hand-written regression runs in which truncation or an install lost data. */
+/** Scripted regression runs in which truncation or an install lost data. */
 const test = conformingSuite('scenarios of truncation and installs')
 
 const { commit, preAccept, preAcceptOk } = MessageType
