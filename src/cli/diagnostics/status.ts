@@ -44,7 +44,7 @@ export function runStatus(given: ParsedInput<typeof statusFlags>): Promise<numbe
 
 /** Returns why this replica fails `--check`. Warnings do not count, because a rollout may be their remedy. */
 function problemsOf(report: Report): string[] {
-  if ('error' in report) return [`replica ${report.id} is down`]
+  if ('error' in report) return [`replica ${report.id} ${report.up ? 'advertises no URL' : 'is down'}`]
   const { id, ready, replicas } = report
   if (!replicas.some((member) => member.id === id)) return ['a queried replica is not a member']
   if (!ready) return [`replica ${id} is not ready`]
@@ -60,8 +60,9 @@ async function fetchAllStatuses(target: Target): Promise<Report[]> {
   const first = await fetchStatus(target)
   const isMember = first.replicas.some(({ id }) => id === first.id)
   const members = await Promise.all(
-    first.replicas.map(async ({ id, client }) => {
+    first.replicas.map(async ({ id, client, up }) => {
       if (id === first.id) return first
+      if (client === '' && up) return { id, client, up, error: 'it is up, but advertises no URL (option advertise)' }
       if (client === '') return { id, client, error: `replica ${first.id} has not connected to it yet` }
       if (target.url.startsWith('https:') && !client.startsWith('https:')) {
         return { id, client, error: 'not queried: its URL is not https, which would expose the secret' }
@@ -91,7 +92,19 @@ export async function fetchStatus(target: Target): Promise<ServedStatus> {
 type ServedStatus = Status & { readonly shards: readonly string[] }
 
 /** The status of one replica, or the reason why it is unavailable. */
-export type Report = ServedStatus | { readonly id: number; readonly client: string; readonly error: string }
+export type Report = ServedStatus | Unavailable
+
+interface Unavailable {
+  readonly id: number
+  readonly client: string
+  readonly error: string
+  /** Set if the queried replica sees this member, which has no URL at which to ask it. */
+  readonly up?: true
+}
+
+function conditionOf({ up }: Unavailable): string {
+  return up ? 'unknown' : 'down'
+}
 
 type Column = readonly [title: string, of: (status: Status) => string]
 
@@ -113,7 +126,9 @@ function statusTable(reports: readonly Report[]): string {
     ['state', ({ stateHash }) => stateHash.slice(0, STATE_DIGITS)],
   ]
   const rows = reports.map((report) => {
-    if ('error' in report) return [String(report.id), report.client || '-', 'down', ...columns.map(() => '-')]
+    if ('error' in report) {
+      return [String(report.id), report.client || '-', conditionOf(report), ...columns.map(() => '-')]
+    }
     const { id, ready, replicas } = report
     const client = replicas.find((replica) => replica.id === id)?.client || '-'
     return [nameOf(id), client, ready ? 'yes' : 'no', ...columns.map(([, of]) => of(report) || '-')]
@@ -181,7 +196,7 @@ function nameOf(id: number | null): string {
 }
 
 function reasonsOf(report: Report): string[] {
-  if ('error' in report) return [`${report.id}  down: ${report.error}`]
+  if ('error' in report) return [`${report.id}  ${conditionOf(report)}: ${report.error}`]
   const { id, ready, reason, fullForwarding, warnings = [] } = report
   const reasons = [...(ready ? [] : [`not ready: ${reason}`]), ...warnings.map((warning) => `warning: ${warning}`)]
   if (fullForwarding) reasons.push('full forwarding: conflicts were frequent, so one member proposes all writes')

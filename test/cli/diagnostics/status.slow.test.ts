@@ -151,7 +151,7 @@ test('--check fails unless every member responds, is ready and sees all others',
   assert.is(cells(await statusOf(healthy(0, 1, 2), '--check'), 'id').length, 3)
   const notReady = Object.assign(fakeOf(2, 0, [0, 1, 2]), { notReady: { kind: 'catching up', text: 'catching up' } })
   for (const [fakes, why] of [
-    [healthy(0), 'replica 1 is down; replica 2 is down'],
+    [[fakeOf(0, 0, [0, 9])], 'replica 0 does not see 9; replica 9 is down'],
     [[...healthy(0, 1), notReady], 'replica 2 is not ready'],
     [[...healthy(0, 1), fakeOf(2, 0, [0, 9, 2])], 'replica 2 does not see 9'],
     [[fakeOf(null, 0, [])], 'a queried replica is not a member'],
@@ -242,5 +242,15 @@ function portOf(server: Server): Promise<number> {
     server.listen(0, '127.0.0.1', () => resolve((server.address() as AddressInfo).port))
   })
 }
+
+test('a member that is up but advertises no URL is not reported as down', async () => {
+  const fake = fakeOf(0, 0, [0, 1, 9])
+  fake.present = fake.present.map((member) => ({ ...member, client: '' }))
+  const { code, stdout, stderr } = await runStatus([fake], '--check')
+  assert.equal(cells(stdout, 'ready').slice(0, 3), [['yes'], ['unknown'], ['down']])
+  assert.match(stdout, '1  unknown: it is up, but advertises no URL')
+  assert.match(stderr, 'check failed: replica 0 does not see 9; replica 1 advertises no URL; replica 9 is down')
+  assert.is(code, 1)
+})
 
 test.run()
