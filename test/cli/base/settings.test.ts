@@ -235,8 +235,8 @@ test('the secret comes from its file or its variable, whichever beats the other,
   assert.is(readSecret(withFile({ secretFile: file }, [], { EPAXOS_SECRET: 'variable' })), 'variable')
   refused(() => readSecret(read([], { EPAXOS_SECRET: 'a', EPAXOS_SECRET_FILE: file })), /are mutually exclusive/)
   refused(() => readSecret(read(['--secret-file', join(folder, 'absent')])), /^--secret-file: ENOENT/)
-  for (const secret of ['hunter2-hunter2', 'hunter2/hunter2', `${file}/hunter2`, 'hunter2'.repeat(100)]) {
-    refused(() => readSecret(read(['--secret-file', secret])), /^--secret-file: E[A-Z]+: no such file(?!.*hunter2)/)
+  for (const secret of ['swordfish-swordfish', 'swordfish/swordfish', `${file}/swordfish`, 'swordfish'.repeat(100)]) {
+    refused(() => readSecret(read(['--secret-file', secret])), /^--secret-file: E[A-Z]+: no such file(?!.*swordfish)/)
   }
   refused(() => read(['--secret', 'x']), /unknown option '--secret'/)
 })
