@@ -18,6 +18,13 @@ const CHARACTER = 6.4
 const BESIDE = 17
 const ASIDE = 9
 
+/** In a lane below this width, a label stands closer to its line. */
+const NARROW_LANE = 120
+const BESIDE_IN_NARROW = 10
+
+/** The distance between the two lines of a label. */
+const LINE = 12
+
 /** The style is embedded in each diagram, because the documentation shows them as separate files. */
 const DIAGRAM_STYLE = `
 .diagram{--paper:#fcfcfa;--ink:#1d2126;--soft:#5f6670;--line:#dcdcd6;--accent:#0a5f9e;--bad:#b03a00;
@@ -26,7 +33,8 @@ font:12px system-ui,sans-serif}
 @media (prefers-color-scheme:dark){.diagram{--paper:#15181c;--ink:#e6e6e1;--soft:#9ba2ac;--line:#31363d;
 --accent:#7cc0f2;--bad:#ff9a62;--preaccepted:#56b4e9;--accepted:#f0b43c;--committed:#e08fc0;--executed:#35c29c;
 --recovering:#ff8a4c}}
-.diagram text{fill:var(--ink)}.diagram .name{font-weight:600;text-anchor:middle}
+.diagram text{fill:var(--ink);stroke:var(--paper);stroke-width:3;paint-order:stroke;stroke-linejoin:round}
+.diagram .name{font-weight:600;text-anchor:middle}
 .diagram .time{fill:var(--soft);text-anchor:end}.diagram .life{stroke:var(--line);stroke-width:2}
 .diagram .disk{stroke:var(--soft);stroke-width:7;opacity:.4}.diagram .way{stroke:var(--soft);fill:none}
 .diagram .lost .way{stroke-dasharray:3 4}.diagram .open .way{stroke:var(--accent);stroke-width:1.8}
@@ -129,16 +137,28 @@ function headOf(x0: number, y0: number, x1: number, y1: number): string {
 /** One mark and one text for each replica and moment. */
 function marksOf(world: World, lane: Lane, laneWidth: number): string[] {
   const places = grouped(world.history.marks, ({ moment, replica }) => `${moment} ${replica}`)
-  const longest = Math.floor((laneWidth * 0.88 - BESIDE) / CHARACTER)
+  const beside = laneWidth < NARROW_LANE ? BESIDE_IN_NARROW : BESIDE
+  const longest = Math.floor((laneWidth * 0.88 - beside) / CHARACTER)
   return [...places.values()].map((marks) => {
     const { moment, replica, what } = marks.at(-1) as Mark
     const [x, y] = [lane(replica), heightOf(moment)]
     const text = momentText(marks)
-    const short = text.length > longest ? `${text.slice(0, longest - 1)}…` : text
-    const whole = short === text ? '' : `<title>${htmlOf(text)}</title>`
-    const clear = clearest(world, lane, [x + BESIDE, y], short.length * CHARACTER)
-    return `<g>${whole}${shapeOf(what, x, y)}<text x="${x + BESIDE}" y="${clear + 4}">${htmlOf(short)}</text></g>`
+    const lines = linesOf(text, longest)
+    const whole = lines.length === 1 ? '' : `<title>${htmlOf(text)}</title>`
+    const top = lines.length === 1 ? clearest(world, lane, [x + beside, y], text.length * CHARACTER) : y - LINE / 2
+    const texts = lines.map((line, i) => `<text x="${x + beside}" y="${top + 4 + i * LINE}">${htmlOf(line)}</text>`)
+    return `<g>${whole}${shapeOf(what, x, y)}${texts.join('')}</g>`
   })
+}
+
+/** Breaks a text that is too long into two lines, and cuts what still does not fit. */
+function linesOf(text: string, longest: number): string[] {
+  if (text.length <= longest) return [text]
+  const comma = text.lastIndexOf(', ', longest - 1) + 1
+  const space = comma > 0 && text.length - comma - 1 <= longest ? comma : text.lastIndexOf(' ', longest)
+  const lines =
+    space < 0 ? [text.slice(0, longest), text.slice(longest)] : [text.slice(0, space), text.slice(space + 1)]
+  return lines.map((line) => (line.length > longest ? `${line.slice(0, longest - 1)}…` : line))
 }
 
 /** The height at which a text lies on the fewest arrows: beside its mark, or a little above or below. */

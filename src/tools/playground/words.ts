@@ -85,7 +85,7 @@ function valueText(world: World, name: string, { command, deps }: Value): string
   const what = world.commandOf(name)
   if (command === Outcome.noop || what === undefined) return `a no-op as ${name}`
   const names = comesAfter(world, name, deps ?? [])
-  return names.length === 0 ? textOf(what) : `${textOf(what)}, after ${names.join(' and ')}`
+  return names.length === 0 ? textOf(what) : `${textOf(what)}, which depends on ${names.join(' and ')}`
 }
 
 function knowledgeText(world: World, name: string, message: Value & { phase: Phase; voteBallot: number }): string {

@@ -9,6 +9,7 @@ import type { Rule } from '../../../src/tools/playground/actions.ts'
 import { type Chapter, playBeats, wordsOf } from '../../../src/tools/playground/chapters/chapter.ts'
 import { CHAPTERS } from '../../../src/tools/playground/chapters/index.ts'
 import { openLab, PlaygroundRun } from '../../../src/tools/playground/run.ts'
+import { statusOf } from '../../../src/tools/playground/status.ts'
 import { RECOVERY } from '../../verify/mutants/protocol/recovery.ts'
 
 const test = suite('the chapters')
@@ -55,6 +56,7 @@ test('replicas that detect a lost command halt, and the run continues', () => {
   while (!runs.old.world.isSettled && !runs.old.world.isStuck) assert.is(runs.old.do({ kind: 'step' }), null)
   const stopped = runs.old.world.replicas.filter(({ failure }) => failure !== null)
   assert.ok(stopped.length > 0)
+  assert.match(statusOf(runs.old.world) ?? '', /^A safety violation has halted replica/)
   for (const { failure, up, id } of stopped) {
     assert.match(failure ?? '', /has committed instance 0\.1 with a different outcome/)
     assert.not.ok(up)

@@ -5,12 +5,13 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { engineWasm } from '../../../src/core/engine/generated/engine-wasm.ts'
 import { CHAPTERS } from '../../../src/tools/playground/chapters/index.ts'
-import { untilShown, withPage } from '../../support/browser.ts'
+import { sharingBrowser, untilShown } from '../../support/browser.ts'
 import { faultsOf } from '../../support/page-faults.ts'
 import { requiring } from '../../support/requirements.ts'
 
 const test = suite('the page of the playground')
 const browserTest = requiring(test, 'chromium')
+const withPage = sharingBrowser(test)
 
 const PAGE = new URL('../../../dist/pages/playground.html', import.meta.url)
 const html = readFileSync(PAGE, 'utf8')
@@ -73,7 +74,7 @@ browserTest('a user goes through all chapters with Next, uses the sandbox, undoe
     assert.is(await down.count(), 0)
     for (let i = 0; i < 40; i++) await page.locator('#step').press('Enter')
     assert.equal(await dataOf(page), Array(3).fill('color <b>&"'))
-    assert.is(await problem.innerText(), 'All commands have executed. Write something.')
+    assert.is(await page.locator('#story .now').innerText(), 'All commands have executed. Write something.')
     await page.locator('#graph-3').press('ArrowRight')
     assert.is(await page.locator('#chosen').innerText(), '0.1: put color <b>&", executed')
 
@@ -101,6 +102,122 @@ browserTest('buttons are large enough to tap, text is legible, and Step stays vi
     assert.ok(box !== null && box.y >= 0 && box.y + box.height <= phone.height, 'Step is within the viewport')
     await untilShown(diagram, 'Replica 2')
   }),
+)
+
+async function openRun(page: Page, fragment: string): Promise<void> {
+  await page.goto('about:blank')
+  await page.goto(`${PAGE.href}#${fragment}`)
+  await page.locator('#story h2').waitFor()
+}
+
+/** Opens a run, presses Step, and returns what the page says. */
+async function afterStep(page: Page, fragment: string): Promise<string> {
+  await openRun(page, fragment)
+  await page.locator('#step').click()
+  return (await page.locator('#story .now, #problem').allTextContents()).join('')
+}
+
+browserTest('the commands of a cycle depend on each other, and the closing sentence explains the outcome', () =>
+  withPage(async (page) => {
+    const said = await afterStep(page, 'run-3_p0.color.red_p2.color.blue_x1_c1_s9_r1_s6')
+    assert.match(said, 'Such a cycle executes in the order of its ids: put color red, then put color blue.')
+    assert.match(said, 'After a restart, replica 1 caught up on 0.1 and 2.1.')
+    await openRun(page, 'cycle.5')
+    const notes = await page.locator('.card:first-child small').allTextContents()
+    assert.equal(notes, ['executed, depends on 2.1', 'executed, depends on 0.1'])
+    await untilShown(page, 'Blue wins everywhere')
+    assert.match(await afterStep(page, 'lost-command.11'), '0.1 (put color red) with a no-op, so it was proposed again')
+  }),
+)
+
+browserTest('a run that is stuck says what it waits for', () =>
+  withPage(async (page) => {
+    const cases = {
+      'run-3_p0.color.red_s1_x1_x2_c0': 'No running replica knows 0.1 (put color red). Restart replica 0 to continue.',
+      'run-3_c0_c1_c2': 'All replicas are down, so nothing can happen. Restart a majority of them.',
+    }
+    for (const [fragment, text] of Object.entries(cases)) assert.is(await afterStep(page, fragment), text)
+  }),
+)
+
+browserTest('Copy link lets a running beat finish', () =>
+  withPage(async (page) => {
+    await page.emulateMedia({ reducedMotion: 'no-preference' })
+    await page.clock.install()
+    await openRun(page, 'conflict.3')
+    await page.clock.pauseAt(Date.now() + 3_600_000)
+    await page.locator('#next').click()
+    await page.locator('#link').click()
+    await untilShown(page.locator('#problem'), /link|address/i)
+    assert.not.equal(await dataOf(page), Array(3).fill('color blue'))
+    await page.clock.runFor(10_000)
+    assert.equal(await dataOf(page), Array(3).fill('color blue'))
+  }),
+)
+
+browserTest('the form has the field for a value exactly if its command is a put', () =>
+  withPage(async (page) => {
+    const [kind, value] = [page.locator('[name=kind]'), page.locator('[name=value]')]
+    await openRun(page, 'run-3')
+    await kind.selectOption('get')
+    assert.is(await value.isVisible(), false)
+    await page.locator('#begin-5').click()
+    await page.locator('#crash-4').waitFor()
+    assert.equal([await kind.inputValue(), await value.isVisible()], ['put', true])
+  }),
+)
+
+browserTest('with manual delivery, Step says that the messages wait', () =>
+  withPage(async (page) => {
+    assert.match(await afterStep(page, 'run-3_h_p0.color.red'), /^2 messages wait for you .* Press Deliver/)
+    await page.locator('#by-hand').uncheck()
+    assert.not.match(await page.locator('#story').innerText(), 'wait for you')
+  }),
+)
+
+browserTest('the keyboard keeps its focus', () =>
+  withPage(async (page) => {
+    const focusAfter = async (selector: string, changed: string) => {
+      await page.locator(selector).press('Enter')
+      await page.locator(changed).waitFor()
+      return await page.evaluate(() => document.activeElement?.id || document.activeElement?.getAttribute('href'))
+    }
+    await openRun(page, 'run-3_p0.color.red')
+    assert.is(await focusAfter('#hold-1', '.held'), 'drop-1')
+    assert.is(await focusAfter('#drop-1', '#messages li:only-child'), 'hold-2')
+    assert.is(await focusAfter('#deliver-2', '#messages p'), 'step')
+    assert.is(await focusAfter('#crash-1', '#restart-1'), 'restart-1')
+    assert.is(await focusAfter('#begin-5', '#crash-4'), 'begin-5')
+    assert.is(await focusAfter('[href="#apart"]', '[href="#apart"][aria-current]'), '#apart')
+    assert.is(await focusAfter('#next', '#back:enabled'), 'next')
+    assert.is(await focusAfter('#back', '#back:disabled'), 'next')
+    await openRun(page, 'apart.4')
+    assert.is(await focusAfter('#next', '[href="#conflict"][aria-current]'), 'next')
+  }),
+)
+
+browserTest(
+  'the text, the newest mark and every lane fit on the first screen, even if it is resized while loading',
+  () =>
+    withPage(async (page) => {
+      await page.addInitScript(() => addEventListener('DOMContentLoaded', () => dispatchEvent(new Event('resize'))))
+      for (const [width, fragment] of [
+        [390, 'conflict.4'],
+        [1280, 'lost-command.9'],
+        [1280, 'run-5_p0.color.red_p2.color.blue_s12'],
+      ] as const) {
+        await page.setViewportSize({ width, height: 720 })
+        await openRun(page, fragment)
+        for (const selector of ['#story .now', '#diagram g:last-child', '.card:last-child h3']) {
+          const box = await page.locator(selector).boundingBox()
+          const fits = box !== null && box.y >= 0 && box.y + box.height < 650 && box.x + box.width <= width
+          assert.ok(fits, `${fragment}: ${selector} is at ${JSON.stringify(box)}`)
+        }
+        assert.ok(await page.locator('#stage').evaluate((stage) => stage.scrollWidth <= stage.clientWidth), fragment)
+        const labels = (await page.locator('#diagram text').allTextContents()).join(' ')
+        assert.match(labels, 'result: done')
+      }
+    }),
 )
 
 test.run()

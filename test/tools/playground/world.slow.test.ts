@@ -5,6 +5,8 @@ import { type Action, MAX_ACTIONS } from '../../../src/tools/playground/actions.
 import { order, results, values } from '../../../src/tools/playground/chapters/claims.ts'
 import { MAX_TEXT } from '../../../src/tools/playground/command.ts'
 import { MAX_COMMANDS, type PlaygroundRun } from '../../../src/tools/playground/run.ts'
+import { statusOf } from '../../../src/tools/playground/status.ts'
+import type { World } from '../../../src/tools/playground/world.ts'
 import { Random } from '../../support/random.ts'
 import { reduced } from '../../support/volumes.ts'
 import { act, begin, get, increment, propose, put, settle } from './worlds.ts'
@@ -101,13 +103,27 @@ function anything(run: PlaygroundRun, random: Random): Action {
   return actions[random.below(actions.length)] as Action
 }
 
+/** A run that does not continue must say why, and may claim to be finished only if it is. */
+function assertStatus(world: World, about: string): void {
+  const status = statusOf(world)
+  if (status === null) return assert.ok(world.requests.length === 0 || !(world.isSettled || world.isStuck), about)
+  assert.not.match(status, / {2}| \./, about)
+  if (!status.startsWith('All commands have executed')) return
+  for (const { executed } of world.replicas.filter(({ up }) => up)) {
+    for (const { row, slot } of world.requests) assert.ok(executed.includes(`${row}.${slot}`), about)
+  }
+}
+
 test('whatever a reader does, the replicas agree in the end; the same actions give the same run', async () => {
   const seed = Number(process.env.EPAXOS_SEED ?? Date.now() % 1e9)
   const random = new Random(seed)
   const run = await begin()
   for (let round = 0; round < reduced(15, 2); round++) {
     run.replace([])
-    for (let i = 0; i < 80; i++) run.do(anything(run, random))
+    for (let i = 0; i < 80; i++) {
+      run.do(anything(run, random))
+      assertStatus(run.world, `EPAXOS_SEED=${seed}, round ${round}`)
+    }
     for (const { id, up } of run.world.replicas) if (!up) act(run, { kind: 'restart', replica: id })
     act(run, { kind: 'by-itself' })
     settle(run)

@@ -86,7 +86,7 @@ export const CONFLICT: Chapter = {
     beat((script) => script.until(({ requests }) => requests[0]?.result === 'done'), {
       'Two of three agree that red has no dependencies. That is a quorum, so red commits.': (world) =>
         results(world) === 'done waits',
-      'No peer agrees with replica 2 that blue has none. So a second round follows: “Accept blue, after red.”': (
+      'No peer agrees with replica 2 that blue has none. So a second round follows: “Accept: blue depends on red.”': (
         world,
       ) => inFlight(world, 'accept') === '2→0 2→1' && after(world, 2, '2.1') === '1,0,0',
     }),
@@ -129,7 +129,8 @@ export const CYCLE: Chapter = {
         order(world) === '0.1,2.1 0.1,2.1 0.1,2.1',
     }),
     beat((script) => script.send('deliver', 'preAccept', 0, 1).send('deliver', 'preAccept', 2, 1).settle(), {
-      'The delayed messages finally arrive, and change nothing.': (world) =>
+      'The delayed messages finally arrive, and change nothing.': (world) => world.messages.size === 0,
+      'Blue wins everywhere, because it has the higher id in the cycle.': (world) =>
         values(world, 'color') === 'blue blue blue',
     }),
   ],

@@ -5,6 +5,7 @@ import { MAX_TEXT, textOf, valueIn } from '../command.ts'
 import { htmlOf } from '../diagram.ts'
 import type { Sent } from '../history.ts'
 import type { Known, Replica } from '../replica.ts'
+import { statusOf } from '../status.ts'
 import { comesAfter, messageText, PHASES, recordText } from '../words.ts'
 import type { World } from '../world.ts'
 
@@ -26,15 +27,16 @@ export function storyHtml(tour: Tour): string {
   const paragraphs = chapter.beats.slice(0, beat + 1).map((one, at) => {
     const rule =
       one.begins === 'old' ? '<b>The old rule.</b> ' : one.begins === 'present' ? '<b>Today’s rule.</b> ' : ''
-    return `<p${at === beat ? ' class="now"' : ''}>${rule}${htmlOf(wordsOf(one))}</p>`
+    return `<p${at === beat && !isTakenOver ? ' class="now"' : ''}>${rule}${htmlOf(wordsOf(one))}</p>`
   })
-  return `<h2><span>${number}</span> ${htmlOf(chapter.title)}</h2>${paragraphs.join('')}${
-    isTakenOver ? takenHtml() : movesHtml(tour)
+  return `<h2><span>${number}</span> ${htmlOf(chapter.title)}</h2><div id="beats">${paragraphs.join('')}</div>${
+    isTakenOver ? takenHtml(tour) : movesHtml(tour)
   }`
 }
 
-function takenHtml(): string {
+function takenHtml({ run }: Tour): string {
   return `<p class="taken">You have left the script and control this run.</p>
+<p class="now">${htmlOf(statusOf(run.world) ?? 'Press Step or Play to continue.')}</p>
 <div class="moves">${button('return', 'Back to the chapter')}</div>`
 }
 
@@ -50,6 +52,9 @@ function movesHtml({ chapter, beat }: Tour): string {
   return `<div class="moves chapter-moves"><a class="main" id="next" href="#${link}">${title} →</a>${back}</div>`
 }
 
+const INVITATION = `Write something at two replicas, then press Step repeatedly. Crash a replica, delay a message, or drop
+one. Acknowledged writes are never lost.`
+
 function freeHtml({ run }: Tour): string {
   const { replicas, rule } = run.lab.setup
   const other = replicas === 3 ? 5 : 3
@@ -57,8 +62,7 @@ function freeHtml({ run }: Tour): string {
   const warning =
     rule === 'old' ? '<p class="taken">This run follows the old rule of chapter 6, which loses commands.</p>' : ''
   return `<h2>Your own run</h2>${warning}
-<p class="now">Write something at two replicas, then press Step repeatedly.</p>
-<p class="now">Crash a replica, delay a message, or drop one. Acknowledged writes are never lost.</p>
+<p class="now">${htmlOf(statusOf(run.world) ?? INVITATION)}</p>
 <div class="moves">${restartButton}${button(`begin-${other}`, `With ${other} replicas`)}</div>`
 }
 
@@ -140,7 +144,7 @@ function instanceHtml(world: World, name: string, { phase, ballot, deps, isNoop 
   const after = comesAfter(world, name, deps)
   const notes = [
     isNoop ? `${PHASES[phase]}: no-op` : PHASES[phase],
-    ...(after.length > 0 ? [`after ${after.join(', ')}`] : []),
+    ...(after.length > 0 ? [`depends on ${after.join(' and ')}`] : []),
     ...(phase !== 'executed' && ballot > 0 ? [`promised ballot ${ballot}`] : []),
   ]
   const what = command === undefined ? '' : htmlOf(textOf(command))

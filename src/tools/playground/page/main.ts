@@ -7,6 +7,7 @@ import { actionOf } from '../actions.ts'
 import { Tour } from '../chapters/tour.ts'
 import { type PlaygroundCommand, textOf } from '../command.ts'
 import { diagramOf } from '../diagram.ts'
+import { statusOf } from '../status.ts'
 import { comesAfter, PHASES } from '../words.ts'
 import type { World } from '../world.ts'
 import { cardsHtml, chaptersHtml, formHtml, messagesHtml, storyHtml } from './html.ts'
@@ -65,7 +66,7 @@ export class Graph {
     this.#story.textContent = HINT
     if (this.#world === null || instance === null || command === undefined) return
     const after = comesAfter(this.#world, name, instance.deps)
-    const order = after.length === 0 ? '' : `, after ${after.join(' and ')}`
+    const order = after.length === 0 ? '' : `, depends on ${after.join(' and ')}`
     this.#story.textContent = `${name}: ${textOf(command)}, ${PHASES[instance.phase]}${order}`
     this.#draw()
   }
@@ -95,14 +96,19 @@ function part(id: string): HTMLElement {
 
 const written = new Map<string, string>()
 
-/** Updates an element only if its HTML changed, which preserves focus and input. Returns whether it did. */
+/** Updates an element only if its HTML changed, which preserves input. Returns whether it did. */
 function write(id: string, html: string): boolean {
-  const element = part(id)
   if (written.get(id) === html) return false
-  const focused = element.contains(document.activeElement) ? document.activeElement?.id : undefined
-  element.innerHTML = html
+  const controls = () => [...part(id).querySelectorAll<HTMLElement>('a, button:enabled, input, select')]
+  const focused = part(id).contains(document.activeElement) ? (document.activeElement as HTMLElement) : null
+  const index = controls().indexOf(focused as HTMLElement)
+  part(id).innerHTML = html
   written.set(id, html)
-  if (focused) document.getElementById(focused)?.focus({ preventScroll: true })
+  if (focused === null) return true
+  // The focus stays on its control. If that is gone, it moves to the one that has taken its place.
+  const same = document.getElementById(focused.id)
+  const next = same?.matches(':not(:disabled)') ? same : (controls()[index] ?? controls().at(-1) ?? part('step'))
+  next.focus({ preventScroll: true })
   return true
 }
 
@@ -114,29 +120,36 @@ function showWhere(): void {
   line.scrollLeft = here.offsetLeft - line.offsetLeft - (line.clientWidth - here.offsetWidth) / 2
 }
 
-function show(problem: string | null = null): void {
+/** @param problem replaces the message that is shown until the next action; null for none */
+function show(problem: string | null = part('problem').textContent): void {
   const { world } = tour.run
   if (write('chapters', chaptersHtml(tour))) showWhere()
-  write('story', storyHtml(tour))
-  part('said').textContent = document.querySelector('#story .now')?.textContent ?? ''
+  if (write('story', storyHtml(tour))) {
+    part('said').textContent = document.querySelector('#story .now')?.textContent ?? ''
+    document.getElementById('beats')?.scrollTo(0, part('beats').scrollHeight)
+  }
   write('form', formHtml(tour))
   write('messages', messagesHtml(world))
-  const lane = Math.max(MIN_LANE, Math.floor((part('stage').clientWidth - GUTTER) / world.replicas.length))
+  document.body.dataset.replicas = String(world.replicas.length)
+  const past = part('past')
+  const width = part('stage').clientWidth - GUTTER - (past.offsetWidth - past.clientWidth)
+  const lane = Math.max(MIN_LANE, Math.floor(width / world.replicas.length))
   part('cards').style.gridTemplateColumns = `repeat(${world.replicas.length}, ${lane}px)`
   write('cards', cardsHtml(world, tour.chapter === null || tour.isTakenOver))
-  write('diagram', diagramOf(world, lane, 'What has happened so far'))
-  part('past').scrollTop = part('past').scrollHeight
+  if (write('diagram', diagramOf(world, lane, 'What has happened so far'))) past.scrollTop = past.scrollHeight
   for (const { replicas, canvas, graph } of graphs) {
     canvas.hidden = replicas !== world.replicas.length
     if (!canvas.hidden) graph.show(world)
   }
   part('play').textContent = isPlaying ? 'Pause' : 'Play'
   ;(part('by-hand') as HTMLInputElement).checked = world.byHand
-  part('problem').textContent = problem ?? ''
+  if (part('problem').textContent !== problem) part('problem').textContent = problem
   if (location.hash !== `#${tour.link}`) history.replaceState(null, '', `#${tour.link}`)
 }
 
+/** Ends the playback and removes the message, as every action on the run does. */
 function stop(): void {
+  part('problem').textContent = ''
   clearTimeout(timer)
   isPlaying = false
 }
@@ -153,25 +166,17 @@ function playPending(): void {
   later()
 }
 
-/** Takes one step. Returns a message if the run cannot continue, and null otherwise. */
-function step(): string | null {
+/** Takes one step, and shows it. Playback ends if the run cannot continue by itself. */
+function step(): void {
   const why = tour.do({ kind: 'step' })
-  const { isSettled, isStuck } = tour.run.world
-  if (why !== null || !(isSettled || isStuck)) return why
-  return isSettled
-    ? 'All commands have executed. Write something.'
-    : 'Deliver a message or restart a replica to continue.'
-}
-
-function play(): void {
-  isPlaying = true
-  const later = () => {
-    const problem = step()
-    if (problem === null) timer = setTimeout(later, PACE_MS)
-    else stop()
-    show(problem)
-  }
-  later()
+  const { world } = tour.run
+  const status = statusOf(world)
+  if (why !== null || status !== null || world.isSettled) stop()
+  show(why ?? (status === null && world.isSettled ? 'There is nothing to do yet. Write something.' : null))
+  // The story shows the status, unless the user has scrolled past it.
+  const top = part('story').querySelector('.now')?.getBoundingClientRect().top ?? 0
+  if (why === null && status !== null && top < 0) show(status)
+  if (isPlaying) timer = setTimeout(step, PACE_MS)
 }
 
 async function copyLink(): Promise<void> {
@@ -186,6 +191,7 @@ async function copyLink(): Promise<void> {
 
 /** Handles a button; `what` is its action, followed by numeric arguments. */
 async function react(what: string): Promise<void> {
+  if (what === 'link') return copyLink()
   const wasPlaying = isPlaying
   stop()
   const [word = '', ...rest] = what.split('-')
@@ -194,9 +200,8 @@ async function react(what: string): Promise<void> {
     await tour.next()
     return playPending()
   }
-  if (word === 'play' && !wasPlaying) return play()
-  if (word === 'link') return copyLink()
-  if (word === 'step') return show(step())
+  isPlaying = word === 'play' && !wasPlaying
+  if (word === 'step' || isPlaying) return step()
   if (word === 'undo') tour.undo()
   else if (word === 'begin') await tour.begin({ setup: { replicas: numbers[0] === 5 ? 5 : 3, rule: 'present' } })
   else if (word === 'back' || word === 'return') {
@@ -225,28 +230,28 @@ async function open(): Promise<void> {
   show(await tour.open(location.hash.slice(1)))
 }
 
-document.addEventListener('click', (event) => {
-  const target = event.target as Element
-  const what = target.closest<HTMLElement>('[data-do]')?.dataset.do
-  if (what !== undefined) react(what).catch(fail)
-  const message = target.closest<SVGElement>('[data-message]')?.dataset.message
-  if (message !== undefined) part(`message-${message}`).focus()
-})
-part('form').addEventListener('submit', (event) => {
-  event.preventDefault()
-  send(event.target as HTMLFormElement)
-})
-part('form').addEventListener('change', () => {
-  const kind = part('form').querySelector<HTMLSelectElement>('[name=kind]')
-  part('form').classList.toggle('without-value', kind?.value !== 'put')
-})
-part('by-hand').addEventListener('change', () => {
-  stop()
-  show(tour.do({ kind: (part('by-hand') as HTMLInputElement).checked ? 'by-hand' : 'by-itself' }))
-})
+/** The handlers need a run, so they are added once the first one is open. */
+function listen(): void {
+  document.addEventListener('click', (event) => {
+    const target = event.target as Element
+    const what = target.closest<HTMLElement>('[data-do]')?.dataset.do
+    if (what !== undefined) react(what).catch(fail)
+    const message = target.closest<SVGElement>('[data-message]')?.dataset.message
+    if (message !== undefined) part(`message-${message}`).focus()
+  })
+  part('form').addEventListener('submit', (event) => {
+    event.preventDefault()
+    send(event.target as HTMLFormElement)
+  })
+  part('by-hand').addEventListener('change', () => {
+    stop()
+    show(tour.do({ kind: (part('by-hand') as HTMLInputElement).checked ? 'by-hand' : 'by-itself' }))
+  })
+  addEventListener('resize', () => {
+    show()
+    showWhere()
+  })
+}
+
 addEventListener('hashchange', () => void open().catch(fail))
-addEventListener('resize', () => {
-  show()
-  showWhere()
-})
-open().catch(fail)
+open().then(listen).catch(fail)

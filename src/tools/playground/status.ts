@@ -1,0 +1,100 @@
+/** Tells the user why a run does not continue: how it has ended, or what it waits for. */
+
+import { grouped } from '../dashboard/model.ts'
+import { type PlaygroundCommand, textOf } from './command.ts'
+import type { Replica } from './replica.ts'
+import type { World } from './world.ts'
+
+const LIST = new Intl.ListFormat('en')
+
+/** Null if the run continues by itself, or if nothing has happened yet. */
+export function statusOf(world: World): string | null {
+  const { replicas, requests } = world
+  const up = replicas.filter((replica) => replica.up)
+  const messages = [...world.messages.values()]
+  const isBusy = messages.some(({ held }) => !held) || up.some(({ journal, durable }) => durable < journal.length)
+  const halted = replicas.filter(({ failure }) => failure !== null)
+  if (halted.length > 0 && !isBusy) return `A safety violation has halted ${named(halted)}. Undo, or start over.`
+  if (up.length === 0) return 'All replicas are down, so nothing can happen. Restart a majority of them.'
+  if (world.isSettled) return requests.length === 0 ? null : closingText(world)
+  if (isBusy) return null
+  const open = namesOf(world).filter((name) => !up.every(({ known }) => known.get(name)?.phase === 'executed'))
+  if (messages.length > 0 && (world.byHand || world.isStuck || open.length === 0)) {
+    const count = messages.length === 1 ? 'A message waits' : `${messages.length} messages wait`
+    const how = world.byHand ? 'turn off “deliver manually”' : 'Drop'
+    return `${count} for you under “Messages in flight”. Press Deliver, or ${how}.`
+  }
+  const down = replicas.filter((replica) => !replica.up)
+  if (up.length < down.length)
+    return `Without a majority, ${described(world, open)} cannot finish. Restart ${named(down)}.`
+  const remedy = down.length === 0 ? 'Undo, or start over' : `Restart ${named(down)}`
+  return world.isStuck ? `Nothing happens any more, and ${described(world, open)} did not finish. ${remedy}.` : null
+}
+
+/** The running replicas have executed all that they know. Other commands may have disappeared with a crash. */
+function closingText(world: World): string {
+  const { replicas } = world
+  const up = replicas.filter((replica) => replica.up)
+  const unseen = namesOf(world).filter((name) => !up.some(({ known }) => known.has(name)))
+  const holders = replicas.filter((replica) => unseen.some((name) => isOnDisk(replica, name)))
+  const stuck = unseen.filter((name) => holders.some((replica) => isOnDisk(replica, name)))
+  if (stuck.length > 0)
+    return `No running replica knows ${described(world, stuck)}. Restart ${named(holders)} to continue.`
+  const down = replicas.filter((replica) => !replica.up)
+  const next = 2 * up.length > replicas.length ? 'Write something.' : `Restart ${named(down)} to regain a majority.`
+  const end =
+    unseen.length === 0
+      ? `All commands have executed${down.length === 0 ? '' : ' on the running replicas'}.`
+      : `A crash erased ${described(world, unseen)} before any disk had it. No client was told that it had succeeded.`
+  return [end, ...cycleText(world), ...noopTexts(world, up), ...catchUpTexts(world, up), next].join(' ')
+}
+
+/** Describes the latest cycle. */
+function cycleText(world: World): string[] {
+  const events = world.history.events.filter(({ component, commands }) => component > 0 && commands > 0)
+  const components = grouped(events, ({ replica, component, atMs }) => `${replica} ${component} ${atMs}`)
+  const names = [...components.values()].findLast(({ length }) => length > 1)?.map(({ row, slot }) => `${row}.${slot}`)
+  if (names === undefined) return []
+  const order = names.map((name) => textOf(world.commandOf(name) as PlaygroundCommand)).join(', then ')
+  return [`${LIST.format(names)} depend on each other. Such a cycle executes in the order of its ids: ${order}.`]
+}
+
+function noopTexts(world: World, up: readonly Replica[]): string[] {
+  return namesOf(world).flatMap((name) => {
+    const noops = up.filter(({ known }) => known.get(name)?.isNoop)
+    if (noops.length === 0) return []
+    const what = described(world, [name])
+    if (noops.length < up.length) return [`But ${what} is a no-op only at ${named(noops)}: the replicas disagree.`]
+    const isOver = world.requests.some(({ row, slot }) => `${row}.${slot}` === name)
+    return [`Recovery has replaced ${what} with a no-op, so it ${isOver ? 'had no effect' : 'was proposed again'}.`]
+  })
+}
+
+/** A replica has caught up on what others had executed before its last restart, and it has executed since. */
+function catchUpTexts({ history: { marks } }: World, up: readonly Replica[]): string[] {
+  const byMissed = grouped(up, ({ id }) => {
+    const restart = marks.findLastIndex(({ replica, what }) => replica === id && what === 'restarted')
+    const before = marks.slice(0, Math.max(0, restart)).filter(({ what }) => what === 'executed')
+    const since = marks.slice(restart + 1).filter(({ replica, what }) => replica === id && what === 'executed')
+    return LIST.format(since.map(({ text }) => text).filter((name) => before.some(({ text }) => text === name)))
+  })
+  byMissed.delete('')
+  return [...byMissed].map(([missed, replicas]) => `After a restart, ${named(replicas)} caught up on ${missed}.`)
+}
+
+/** The instances that were proposed for a command. */
+function namesOf({ history }: World): string[] {
+  return [...new Set(history.events.map(({ row, slot }) => `${row}.${slot}`))]
+}
+
+function isOnDisk({ journal }: Replica, name: string): boolean {
+  return journal.some(({ records }) => records.some((one) => 'slot' in one && `${one.row}.${one.slot}` === name))
+}
+
+function described(world: World, names: readonly string[]): string {
+  return LIST.format(names.map((name) => `${name} (${textOf(world.commandOf(name) as PlaygroundCommand)})`))
+}
+
+function named(replicas: readonly Replica[]): string {
+  return `${replicas.length === 1 ? 'replica' : 'replicas'} ${LIST.format(replicas.map(({ id }) => String(id)))}`
+}

@@ -1,0 +1,32 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import { Core } from '../../../src/core/protocol/core.ts'
+import { Tour } from '../../../src/tools/playground/chapters/tour.ts'
+import { statusOf } from '../../../src/tools/playground/status.ts'
+
+const test = suite('the status of a run')
+const tour = new Tour({ present: Core, old: Core })
+
+const STATUSES = {
+  'run-3_p0.k.v_s1': null,
+  'run-3_p0.k.v_s9': 'All commands have executed. Write something.',
+  'run-3_p0.k.v_c0_s30': 'All commands have executed on the running replicas. Write something.',
+  'run-3_p0.k.v_s9_c0_c1':
+    'All commands have executed on the running replicas. Restart replicas 0 and 1 to regain a majority.',
+  'run-3_p0.k.v_x1_x2_c0': /^A crash erased 0\.1 \(put k v\) before any disk had it/,
+  'run-3_p0.k.v_s1_x1_x2_c0_r0_s40': /replaced 0\.1 \(put k v\) with a no-op, so it had no effect/,
+  'run-3_c2_p0.k.v_s9_c0_c1_r2': 'No running replica knows 0.1 (put k v). Restart replicas 0 and 1 to continue.',
+  'run-3_c1_c2_p0.k.v_s1': 'Without a majority, 0.1 (put k v) cannot finish. Restart replicas 1 and 2.',
+  'run-3_p0.k.v_w1_s50': 'A message waits for you under “Messages in flight”. Press Deliver, or Drop.',
+}
+
+for (const [link, expected] of Object.entries(STATUSES)) {
+  test(link, async () => {
+    assert.is(await tour.open(link), null)
+    const status = statusOf(tour.run.world)
+    if (expected instanceof RegExp) assert.match(status ?? '', expected)
+    else assert.is(status, expected)
+  })
+}
+
+test.run()
