@@ -11,6 +11,7 @@ export const PACKAGE_DIRECTORIES = [
   'scripts/reference',
   'test/system/runtimes',
   'test/server/redis/applications',
+  'test/tools/firefox',
 ] as const
 
 type PackageDirectory = (typeof PACKAGE_DIRECTORIES)[number]

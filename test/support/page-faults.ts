@@ -18,7 +18,7 @@ export async function faultsOf(page: Page): Promise<string[]> {
 }
 
 /** Runs in the page, so it uses nothing from outside. Ratios are those of WCAG 2, level AA. */
-function faultsHere(): string[] {
+export function faultsHere(): string[] {
   const faults: string[] = []
   const canvas = document.createElement('canvas').getContext('2d', { willReadFrequently: true })!
   /** Blends a colour over a background. */

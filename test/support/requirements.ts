@@ -97,7 +97,7 @@ export function chromiumPath(): string | null {
   return process.env.CHROMIUM ?? findOnPath('chromium')
 }
 
-function findOnPath(program: string): string | null {
+export function findOnPath(program: string): string | null {
   const paths = (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, program))
   return paths.find((path) => existsSync(path)) ?? null
 }

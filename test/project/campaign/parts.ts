@@ -188,6 +188,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['--tiers', 'campaign', 'test/system/runtimes/'])],
   },
   {
+    name: 'firefox',
+    summary: 'a tour of the dashboard and the playground in Firefox',
+    steps: [tests(['--tiers', 'campaign', 'test/tools/firefox/'])],
+  },
+  {
     name: 'go',
     summary: 'the binding of examples/go on wazero, and mutants of the engine against its test vectors',
     steps: [tests(['--tiers', 'campaign', 'test/core/engine/'])],

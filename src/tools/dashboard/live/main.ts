@@ -52,6 +52,8 @@ function showParts({ signIn = false, cluster = true }): void {
   the('top').hidden = signIn
   if (the('main').hidden === signIn) return
   the('main').hidden = signIn
+  // Firefox would restore the user's name when the end of the session reloads the page.
+  if (!signIn) the<HTMLFormElement>('sign-in').reset()
   void readKeys()
 }
 
