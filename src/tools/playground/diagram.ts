@@ -154,8 +154,9 @@ function marksOf(world: World, lane: Lane, laneWidth: number): string[] {
 /** Breaks a text that is too long into two lines, and cuts what still does not fit. */
 function linesOf(text: string, longest: number): string[] {
   if (text.length <= longest) return [text]
-  const comma = text.lastIndexOf(', ', longest - 1) + 1
-  const space = comma > 0 && text.length - comma - 1 <= longest ? comma : text.lastIndexOf(' ', longest)
+  // The end of a phrase is the best place, if both parts fit.
+  const end = text.search(/(?<=[a-z],) /)
+  const space = end > 0 && Math.max(end, text.length - end - 1) <= longest ? end : text.lastIndexOf(' ', longest)
   const lines =
     space < 0 ? [text.slice(0, longest), text.slice(longest)] : [text.slice(0, space), text.slice(space + 1)]
   return lines.map((line) => (line.length > longest ? `${line.slice(0, longest - 1)}…` : line))

@@ -126,7 +126,7 @@ export class Edit {
     if (version.etag === base?.etag) return
     if (!this.isDirty) {
       const isNews = base !== null && version !== ABSENT && !version.isCollection
-      if (this.failure !== 'changed') this.#outcome = isNews ? 'The value has just changed.' : ''
+      if (this.failure === null) this.#outcome = isNews ? 'The value has just changed.' : ''
       return this.#adopt(version)
     }
     this.rival = version
@@ -201,7 +201,7 @@ export class Edit {
 }
 
 const CHANGED = 'Another client has changed this key.'
-const GONE = 'This key has expired or been deleted. Saving creates it again, without its former TTL.'
+const GONE = 'This key has expired or been deleted. “Save anyway” creates it again, without its former TTL.'
 
 function whyNot(error: Error): string {
   if (!(error instanceof Refusal)) return error.message
