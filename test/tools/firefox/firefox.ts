@@ -9,7 +9,7 @@ export interface Page {
   evaluate(script: string): Promise<unknown>
   waitForFunction(script: string): Promise<unknown>
   locator(selector: string): { click(options?: { count: number }): Promise<void>; fill(text: string): Promise<void> }
-  keyboard: { press(key: string): Promise<void> }
+  keyboard: { press(key: string): Promise<void>; type(text: string): Promise<void> }
   setViewport(size: { width: number; height: number }): Promise<void>
   screenshot(options: { path: string }): Promise<unknown>
   setDefaultTimeout(ms: number): void

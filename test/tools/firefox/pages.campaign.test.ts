@@ -51,7 +51,9 @@ firefoxTest('a user of the dashboard signs in, edits a key, meets a conflict, de
 
       await click('#keys li:first-child button')
       await says(page, '#key-summary', 'string, 5 bytes')
-      await page.locator('#value').fill('<b>mine</b>')
+      // Unlike a user, `fill` would empty the field without an input event.
+      await click('#value')
+      await page.keyboard.type(' <b>mine</b>')
       await page.keyboard.press('Escape')
       await says(page, '#unsaved', 'Not saved yet.')
       await checkLayout(page, 'dashboard')
@@ -61,7 +63,7 @@ firefoxTest('a user of the dashboard signs in, edits a key, meets a conflict, de
       await checkLayout(page, 'conflict')
       await click('#overwrite')
       await says(page, '#edit-say', 'Saved.')
-      assert.equal([await db.get('greeting'), await expiryTimeOf(db, 'greeting')], ['<b>mine</b>', expiryTime])
+      assert.equal([await db.get('greeting'), await expiryTimeOf(db, 'greeting')], ['hello <b>mine</b>', expiryTime])
       await click('#close')
 
       await click('#keys li:last-child button')

@@ -52,8 +52,8 @@ function movesHtml({ chapter, beat }: Tour): string {
   return `<div class="moves chapter-moves"><a class="main" id="next" href="#${link}">${title} →</a>${back}</div>`
 }
 
-const INVITATION = `Write something at two replicas, then press Step repeatedly. Crash a replica, delay a message, or drop
-one. Acknowledged writes are never lost.`
+const INVITATION = `Write something at two replicas, then press Step repeatedly. Crash a replica, delay a message,
+or drop one. Acknowledged writes are never lost.`
 
 function freeHtml({ run }: Tour): string {
   const { replicas, rule } = run.lab.setup
