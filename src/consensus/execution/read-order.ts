@@ -12,6 +12,9 @@ export class ReadOrder {
   #openWrites = 0
   /** The number of coming reads that use the log even if no write is open. */
   #logged = 0
+  /** The number of writes whose outcome is unknown, and how many of them a completed read in the log has followed. */
+  #unknown = 0
+  #followed = 0
   /** For each open read outside the log, the function that sends it there. */
   readonly #movable = new Set<() => void>()
 
@@ -30,6 +33,7 @@ export class ReadOrder {
 
   /** Sends a read. `send` may be called a second time, for the log. */
   read<Result>(send: (isLogged: boolean) => Promise<Result>): Promise<Result> {
+    if (this.#followed < this.#unknown) return this.#following(send(true))
     if (this.#openWrites > 0 || this.#logged > 0) {
       this.#logged = Math.max(0, this.#logged - 1)
       return send(true)
@@ -44,13 +48,20 @@ export class ReadOrder {
     })
   }
 
+  /** A write whose outcome is unknown may still be on its way. A read in the log follows it, or makes it void. */
+  async #following<Result>(read: Promise<Result>): Promise<Result> {
+    const unknown = this.#unknown
+    const result = await read
+    this.#followed = Math.max(this.#followed, unknown)
+    return result
+  }
+
   readonly #onWritten = (): void => {
     this.#openWrites--
   }
 
-  /** A write whose outcome is unknown may still be on its way. A read in the log follows it, or makes it void. */
   readonly #onFailed = ({ outcome }: Partial<CommandError>): void => {
     this.#openWrites--
-    if (outcome === 'unknown') this.#logged = LOGGED_READS
+    if (outcome === 'unknown') this.#unknown++
   }
 }

@@ -59,4 +59,24 @@ for (const [outcome, route] of [
   })
 }
 
+test('after a write that ends as unknown, reads use the log until one that began later has succeeded', async () => {
+  const { sent, names, read, write } = open()
+  const failure = new CommandError(ErrorCode.timeout, 'unknown', '')
+  const [earlier, written] = [write().then(read), write()]
+  sent[0]!.reject(failure)
+  await turn()
+  sent[1]!.reject(failure)
+  await written
+  sent[2]!.resolve('')
+  await earlier
+  for (let left = 40; left > 0; left--) {
+    const result = read().catch(() => {})
+    if (left > 1) sent.at(-1)!.reject(failure)
+    else sent.at(-1)!.resolve('')
+    await result
+  }
+  void read()
+  assert.equal(names().slice(2), [...new Array(41).fill('log'), 'probe'])
+})
+
 test.run()
