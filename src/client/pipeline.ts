@@ -92,6 +92,9 @@ export class Pipeline {
   #pausing = false
   readonly #holds: WriteHolds
   readonly #order = new ReadOrder()
+  /** The number of turns so far, and whether {@link #logged} ends with reads that were moved from earlier ones. */
+  #turn = 0
+  #hasMoved = false
   /** All groups that are not settled, and their size. */
   readonly #open = new Set<RequestGroup>()
   #openBytes = 0
@@ -139,15 +142,35 @@ export class Pipeline {
     parse: (result: Uint8Array) => Result,
     signals: Signals = NO_SIGNALS,
   ): Promise<Result> {
+    const refusal = this.#refusalOf(command, signals)
+    if (refusal !== null) return Promise.reject(refusal)
     if (reads) return this.#batch(command, true, mode, parse, signals)
-    return this.#order.write(() => this.#batch(command, false, mode, parse, signals))
+    return this.#order.write(() => {
+      this.#flushMoved()
+      return this.#batch(command, false, mode, parse, signals)
+    })
   }
 
   /** Like {@link execute} for a read with the mode `log`, but it bypasses the log if that changes no order. */
   readInOrder<Result>(command: Uint8Array, parse: (result: Uint8Array) => Result, signals: Signals): Promise<Result> {
-    const send = (isLogged: boolean) => this.#batch(command, true, isLogged ? LOG : TRANSACTION, parse, signals)
     // The application counts the numbers of a named session, so timing must not decide whether a read uses one.
-    return typeof this.#options.session === 'string' ? send(true) : this.#order.read(send)
+    if (typeof this.#options.session === 'string') return this.execute(command, true, LOG, parse, signals)
+    const refusal = this.#refusalOf(command, signals)
+    if (refusal !== null) return Promise.reject(refusal)
+    const [turn, deadlineMs] = [this.#turn, this.#platform.now() + this.#options.requestTimeoutMs]
+    return this.#order.read((isLogged) => {
+      const aborted = firstAborted(signals)
+      if (aborted !== undefined) return Promise.reject(abortedBy(aborted, 'refused'))
+      if (turn === this.#turn) this.#flushMoved()
+      else this.#hasMoved = true
+      return this.#batch(command, true, isLogged ? LOG : TRANSACTION, parse, signals, deadlineMs)
+    })
+  }
+
+  /** Keeps the moved reads of earlier turns out of the group of a write, with which they would be refused. */
+  #flushMoved(): void {
+    if (this.#hasMoved) this.#flushLogged()
+    this.#hasMoved = false
   }
 
   #batch<Result>(
@@ -156,11 +179,8 @@ export class Pipeline {
     mode: RequestMode,
     parse: (result: Uint8Array) => Result,
     signals: Signals,
+    deadlineMs = this.#platform.now() + this.#options.requestTimeoutMs,
   ): Promise<Result> {
-    const aborted = firstAborted(signals)
-    const refusal = aborted === undefined ? this.#refusalOf(command) : abortedBy(aborted, 'refused')
-    if (refusal !== null) return Promise.reject(refusal)
-    const deadlineMs = this.#platform.now() + this.#options.requestTimeoutMs
     return new Promise<Result>((resolve, reject) => {
       const stopListening = signals.length === 0 ? null : onAbort(signals, this.#abort)
       const fail = (error: CommandError) => {
@@ -252,7 +272,9 @@ export class Pipeline {
     this.failover.close()
   }
 
-  #refusalOf(command: Uint8Array): CommandError | null {
+  #refusalOf(command: Uint8Array, signals: Signals): CommandError | null {
+    const aborted = firstAborted(signals)
+    if (aborted !== undefined) return abortedBy(aborted, 'refused')
     const refused = (code: ErrorCode, message: string) => new CommandError(code, 'refused', message)
     if (this.#abandoned !== null) return refused(this.#abandoned.code, this.#abandoned.message)
     if (this.#closing !== null) return refused(ErrorCode.closed, 'the client is closed')
@@ -269,6 +291,7 @@ export class Pipeline {
 
   #flush(): void {
     this.#flushing = false
+    this.#turn++
     const reads = this.#reads
     this.#reads = []
     for (const { command } of reads) this.#batchedBytes -= command.length

@@ -5,6 +5,7 @@ import { KeyValueStore } from '../../src/embedded/key-value-store.ts'
 import { type TransactionResponse, utf8 } from '../../src/store/encoding/calls.ts'
 import { testCluster } from '../../src/testing/index.ts'
 import { withSites } from '../support/sites/sites.ts'
+import { rejects } from '../support/throws.ts'
 
 const test = suite('read-only transactions of the library and of an embedded replica')
 
@@ -16,7 +17,7 @@ const valuesOf = ({ results }: TransactionResponse) =>
   results.map((result) => ('value' in result && result.value !== null ? utf8(result.value) : null))
 
 interface Fixture {
-  readonly db: Pick<Client, 'put' | 'transaction'> & { watch(prefix: string): { close(): unknown } }
+  readonly db: Pick<Client, 'put' | 'transaction' | 'close'> & { watch(prefix: string): { close(): unknown } }
   /** Resolves with the values of `a` and `b`. */
   read(): Promise<(string | null)[]>
   /** The number of instances that the replica has proposed. */
@@ -76,6 +77,13 @@ for (const [name, run] of Object.entries(ON_LAN)) {
       assert.is(instances(), before + 1)
     }))
 
+  test(`${name}: one that is open at close() has its result, although a later write is refused`, () =>
+    run(async ({ db, read }) => {
+      const [values, closed, written] = [read(), db.close(), db.put('a', 'new')]
+      await Promise.all([rejects(written, /closed|shutting down/), values, closed])
+      assert.equal(await values, ['old', 'old'])
+    }))
+
   test(`${name}: they bypass the log again some time after the last write`, () =>
     run(async ({ db, read, instances }) => {
       await Promise.all([read(), db.put('other', 'new')])
@@ -121,6 +129,40 @@ for (const gapMs of [0.02, 0.3, 1]) {
       LAN_MS,
     ))
 }
+
+for (const limit of ['onlyReads', 'isJournalFull'] as const) {
+  for (const stage of ['an open session', 'no session yet', 'sessions turned off'] as const) {
+    test(`one of an earlier turn does not fail with a write that ${limit} refuses, with ${stage}`, () =>
+      withSites(
+        async ({ sites: [site], sleep }) => {
+          const db = await site.library(stage === 'sessions turned off' ? { session: false } : {})
+          await (stage === 'no session yet' ? await site.library() : db).put('a', 'old')
+          await sleep(1000)
+          Object.defineProperty(site.runner.member.limits, limit, { get: () => true, set: () => {} })
+          const values = db.transaction(BOTH).then(valuesOf)
+          await sleep(0.1)
+          await Promise.all([rejects(db.put('a', 'new'), limit === 'onlyReads' ? 'disk_full' : 'busy'), values])
+          assert.equal(await values, ['old', null])
+        },
+        { roundTripMs: LAN_MS },
+      ))
+  }
+}
+
+test('one that a write has moved keeps its deadline', () =>
+  withSites(
+    async ({ sites: [site], sleep }) => {
+      const db = await site.library({ requestTimeoutMs: 1000 })
+      await db.put('a', 'old')
+      site.runner.requests.route = () => {}
+      const failed = rejects(db.transaction(BOTH), 'timeout').then(() => 'read')
+      await sleep(800)
+      const written = rejects(db.put('a', 'new'), 'timeout')
+      assert.is(await Promise.race([failed, sleep(400)]), 'read')
+      await written
+    },
+    { roundTripMs: LAN_MS },
+  ))
 
 test('in a named session they use the log, and so always a request number', () =>
   withLibrary(

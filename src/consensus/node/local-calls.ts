@@ -76,7 +76,10 @@ export class LocalCalls {
         // Encoding copies the command, so the caller may reuse its buffer.
         return encodeGroup([command], hasSession ? (session as GroupOptions) : undefined)
       })
-      return await this.#order.write(() => this.#queue('writes').call(group, { signals }))
+      const send = () => this.#queue('writes').call(group, { signals })
+      // A replica that has ended refuses the write, and would refuse the open reads too if they were moved.
+      const { hasEnded, replica } = this.#options
+      return await (hasEnded() && replica.notReady !== null ? send() : this.#order.write(send))
     })
   }
 
