@@ -125,6 +125,7 @@ export class KeyQueries implements Queries, Watchable {
   #page(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const flags = bytes[start + 1] as number
     const [hasValues, hasTypes] = [(flags & WITH_VALUES) !== 0, (flags & WITH_TYPES) !== 0]
+    const maxBytes = flags & WITH_PREVIEWS ? PREVIEW_BYTES + 1 : MAX_VALUE_BYTES
     const prefixStart = start + PAGE_HEADER_BYTES
     const prefixEnd = prefixStart + readU16(bytes, start + 2)
     const moreAt = result.length
@@ -137,8 +138,7 @@ export class KeyQueries implements Queries, Watchable {
       if (left-- === 0 || result.length > PAGE_BYTES) return false
       const isOmitted = isString(records, record) && stringLength(records, record) > MAX_VALUE_BYTES
       const type = isOmitted ? ScanType.collection + PAGED_STRING : scanTypeOf(records, record)
-      const whole = hasValues && type === ScanType.string ? stringOf(keyspace, record).subarray() : EMPTY
-      const value = flags & WITH_PREVIEWS ? whole.subarray(0, PREVIEW_BYTES + 1) : whole
+      const value = hasValues && type === ScanType.string ? stringOf(keyspace, record).subarray(0, maxBytes) : EMPTY
       result.u32(records.keyLength(record))
       result.u32(value.length + (hasTypes ? type << 24 : 0))
       result.bytes(records.bytes(record), records.keyStart(record), records.valueStart(record))

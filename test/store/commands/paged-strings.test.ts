@@ -192,14 +192,17 @@ test('it is a string for JSON commands, which refuse one above 1 MiB', () => {
 test('a listing has its value up to 1 MiB, and only its type above that', () => {
   const client = withPages('x'.repeat(MIB))
   const { queries } = client.store
-  const list = () => {
-    const [query, result] = [pageCommand({}, true, true), new ResultBuffer()]
+  const list = (values: true | 'preview' = true) => {
+    const [query, result] = [pageCommand({}, values, true), new ResultBuffer()]
     for (const _ of queries.prepare(query, 0, query.length) ?? []);
     result.begin()
     queries.evaluate(query, 0, query.length, result)
     return readPage(result.copy()).entries.map(({ value, type }) => [value.length, type])
   }
   assert.equal(list(), [[MIB, undefined]])
+  meter.begin(NO_LIMITS)
+  assert.equal(list('preview'), [[1025, undefined]])
+  assert.ok(meter.peakMemory < 5000, 'a preview copies only the start')
   client.say('append k x')
   assert.equal(list(), [[0, 'string']])
   assert.is(client.say('scan 0 type string'), '*2 $1 0 *1 $1 k')
