@@ -121,6 +121,25 @@ dashboardTest(
   },
 )
 
+dashboardTest('a save stays conditional behind a proxy that removes the ETag header', async (page) => {
+  await page.route('**/kv/*', async (route) => {
+    const response = await route.fetch()
+    const { etag: _, ...headers } = response.headers()
+    await route.fulfill({ response, headers })
+  })
+  await db().put('proxied', 'a')
+  await openKey(page, 'proxied')
+  await page.locator('#value').fill('mine')
+  await db().put('proxied', 'theirs')
+  await page.locator('#save').click()
+  await says(page, /^(Saved|Not saved)/)
+  assert.is(await db().get('proxied'), 'theirs')
+  await page.locator('#overwrite').click()
+  await says(page, /^Saved\.$/)
+  assert.is(await db().get('proxied'), 'mine')
+  await page.unrouteAll({ behavior: 'ignoreErrors' })
+})
+
 dashboardTest('a save whose response is lost is reported as unknown, until the page sees its text', async (page) => {
   await db().put('lost', 'a')
   await openKey(page, 'lost')

@@ -149,7 +149,8 @@ export class Edit {
     const name = new TextEncoder().encode(sent.name)
     const key = this.key ?? (this.database === 0 ? name : storedKey(this.database, name))
     const query = sent.removesTtl ? '' : `?ttl=${sent.ttl === '' ? 'keep' : Number(sent.ttl)}`
-    const headers = over === ABSENT ? { 'If-None-Match': '*' } : { 'If-Match': over.etag }
+    // An empty `If-Match` would make the write unconditional.
+    const headers = over.etag === '' ? { 'If-None-Match': '*' } : { 'If-Match': over.etag }
     const body = sent.text.replaceAll('\n', base.lineEnd)
     await this.#write('saved', async () => {
       const response = await ask(`${pathOf('kv', key)}${query}`, { method: 'PUT', headers, body })

@@ -28,8 +28,8 @@ export async function versionOf(page: KeyPage, get: () => Promise<Response>): Pr
   if (page.type !== 'string') return { ...PLAIN, etag: page.etag, isEditable: false, isCollection: true }
   try {
     const response = await get()
-    // A proxy that compresses the response marks its ETag as weak.
-    const etag = response.headers.get('ETag')?.replace(/^W\//, '') ?? ''
+    // A proxy may mark the ETag as weak, or remove it. That of the page is at worst older, which causes a conflict.
+    const etag = response.headers.get('ETag')?.replace(/^W\//, '') ?? page.etag
     return stringVersion(etag, new Uint8Array(await response.arrayBuffer()))
   } catch (error) {
     if (!(error instanceof Refusal && error.code === 'too_large')) throw error
