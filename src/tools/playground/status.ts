@@ -42,9 +42,15 @@ function closingText(world: World): string {
     return `No running replica knows ${described(world, stuck)}. Restart ${named(holders)} to continue.`
   const down = replicas.filter((replica) => !replica.up)
   const next = 2 * up.length > replicas.length ? 'Write something.' : `Restart ${named(down)} to regain a majority.`
+  const isWhole = world.requests.every(({ row, slot, command }) => {
+    const name = `${row}.${slot}`
+    return world.commandOf(name) === command && !up.some(({ known }) => known.get(name)?.isNoop)
+  })
+  const all = `All commands have executed${down.length === 0 ? '' : ' on the running replicas'}.`
+  const done = isWhole ? all : 'Nothing is left to execute.'
   const end =
     unseen.length === 0
-      ? `All commands have executed${down.length === 0 ? '' : ' on the running replicas'}.`
+      ? done
       : `A crash erased ${described(world, unseen)} before any disk had it. No client was told that it had succeeded.`
   return [end, ...cycleText(world), ...noopTexts(world, up), ...catchUpTexts(world, up), next].join(' ')
 }
@@ -56,7 +62,8 @@ function cycleText(world: World): string[] {
   const names = [...components.values()].findLast(({ length }) => length > 1)?.map(({ row, slot }) => `${row}.${slot}`)
   if (names === undefined) return []
   const order = names.map((name) => textOf(world.commandOf(name) as PlaygroundCommand)).join(', then ')
-  return [`${LIST.format(names)} depend on each other. Such a cycle executes in the order of its ids: ${order}.`]
+  const rule = 'Such a cycle executes in the order of its ids, first by the number after the dot'
+  return [`${LIST.format(names)} depend on each other. ${rule}: ${order}.`]
 }
 
 function noopTexts(world: World, up: readonly Replica[]): string[] {
@@ -65,7 +72,9 @@ function noopTexts(world: World, up: readonly Replica[]): string[] {
     if (noops.length === 0) return []
     const what = described(world, [name])
     if (noops.length < up.length) return [`But ${what} is a no-op only at ${named(noops)}: the replicas disagree.`]
-    const isOver = world.requests.some(({ row, slot }) => `${row}.${slot}` === name)
+    const isOver = world.requests.some(
+      ({ row, slot, command }) => `${row}.${slot}` === name && command === world.commandOf(name),
+    )
     return [`Recovery has replaced ${what} with a no-op, so it ${isOver ? 'had no effect' : 'was proposed again'}.`]
   })
 }

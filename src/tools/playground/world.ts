@@ -206,7 +206,8 @@ export class World {
   #learned(event: InstanceEvent): void {
     const { replica, row, slot, phase } = event
     const name = `${row}.${slot}`
-    const request = this.requests.find((one) => one.row === row && one.slot === slot)
+    // A slot that a crash has erased is used again.
+    const request = this.requests.find((one) => !one.lost && one.row === row && one.slot === slot)
     if (request !== undefined) this.#commands.set(name, request.command)
     const command = this.#commands.get(name)
     if (command === undefined) return

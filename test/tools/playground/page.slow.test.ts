@@ -120,7 +120,7 @@ async function afterStep(page: Page, fragment: string): Promise<string> {
 browserTest('the commands of a cycle depend on each other, and the closing sentence explains the outcome', () =>
   withPage(async (page) => {
     const said = await afterStep(page, 'run-3_p0.color.red_p2.color.blue_x1_c1_s9_r1_s6')
-    assert.match(said, 'Such a cycle executes in the order of its ids: put color red, then put color blue.')
+    assert.match(said, /Such a cycle executes in the order of its ids, .*: put color red, then put color blue\./)
     assert.match(said, 'After a restart, replica 1 caught up on 0.1 and 2.1.')
     await openRun(page, 'cycle.5')
     const notes = await page.locator('.card:first-child small').allTextContents()

@@ -14,7 +14,9 @@ const STATUSES = {
   'run-3_p0.k.v_s9_c0_c1':
     'All commands have executed on the running replicas. Restart replicas 0 and 1 to regain a majority.',
   'run-3_p0.k.v_x1_x2_c0': /^A crash erased 0\.1 \(put k v\) before any disk had it/,
-  'run-3_p0.k.v_s1_x1_x2_c0_r0_s40': /replaced 0\.1 \(put k v\) with a no-op, so it had no effect/,
+  'run-3_p0.k.v_s1_x1_x2_c0_r0_s40': /^Nothing is left to execute\. Recovery has replaced 0\.1 .* had no effect/,
+  'run-3_p0.k.a_p0.k.b_x1_x2_c0_r0_s40_p0.k.c_c1_s40': /^Nothing is left to execute\./,
+  'run-3_p1.k.a_x2_x1_p1.k.b_c0_p2.k.c_s22': /1\.1, 2\.1, and 1\.2 .* number after the dot: put k a, then put k c,/,
   'run-3_c2_p0.k.v_s9_c0_c1_r2': 'No running replica knows 0.1 (put k v). Restart replicas 0 and 1 to continue.',
   'run-3_c1_c2_p0.k.v_s1': 'Without a majority, 0.1 (put k v) cannot finish. Restart replicas 1 and 2.',
   'run-3_p0.k.v_w1_s50': 'A message waits for you under “Messages in flight”. Press Deliver, or Drop.',
@@ -28,5 +30,10 @@ for (const [link, expected] of Object.entries(STATUSES)) {
     else assert.is(status, expected)
   })
 }
+
+test('a slot whose command a crash has erased shows the command that reuses it', async () => {
+  assert.is(await tour.open('run-3_p0.k.a_p0.k.b_x1_x2_c0_r0_s40_p0.k.c_s40'), null)
+  assert.equal(tour.run.world.commandOf('0.2'), { kind: 'put', key: 'k', value: 'c' })
+})
 
 test.run()

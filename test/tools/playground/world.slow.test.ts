@@ -109,8 +109,9 @@ function assertStatus(world: World, about: string): void {
   if (status === null) return assert.ok(world.requests.length === 0 || !(world.isSettled || world.isStuck), about)
   assert.not.match(status, / {2}| \./, about)
   if (!status.startsWith('All commands have executed')) return
-  for (const { executed } of world.replicas.filter(({ up }) => up)) {
-    for (const { row, slot } of world.requests) assert.ok(executed.includes(`${row}.${slot}`), about)
+  for (const { executed, known } of world.replicas.filter(({ up }) => up)) {
+    for (const name of world.requests.map(({ row, slot }) => `${row}.${slot}`))
+      assert.ok(executed.includes(name) && !known.get(name)?.isNoop, about)
   }
 }
 
