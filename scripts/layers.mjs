@@ -90,8 +90,8 @@ const LAYERS = {
   'store/tree': storePart('base'),
   'store/keyspace': storePart('base', 'encoding', 'tree'),
   'store/users': storePart('base', 'encoding'),
-  'store/json': storePart('base', 'encoding', 'keyspace'),
-  'store/commands': storePart('base', 'encoding', 'tree', 'keyspace', 'users', 'json'),
+  'store/commands': storePart('base', 'encoding', 'tree', 'keyspace', 'users'),
+  'store/json': storePart('base', 'encoding', 'keyspace', 'commands'),
   'store/scripting': storePart('base', 'encoding', 'keyspace', 'commands'),
   'store/scripting/lua': [
     within('store', 'base/meter.ts', 'base/spans.ts', 'commands/handler/scores.ts', 'scripting/script-texts.ts'),

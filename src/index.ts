@@ -43,4 +43,4 @@ export {
 } from './store/encoding/commands.ts'
 export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-commands.ts'
 export { agreedTime, machineVersion } from './store/json/context.ts'
-export type { JsonCommands, JsonRead, JsonWrite } from './store/json/types.ts'
+export type { JsonCommands, JsonRead, JsonUpdate, JsonView, JsonWrite, Tx, View } from './store/json/types.ts'

@@ -3,7 +3,7 @@ import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import { done, utf8 } from '../store/encoding/calls.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import { dataCommand } from '../store/encoding/data-command.ts'
-import { pairsOf, type Reply, ReplyReader } from './reply-reader.ts'
+import { pairsOf, type Reply, ReplyReader } from '../store/encoding/reply-reader.ts'
 
 /** The part of the client that collections use. */
 interface Store {

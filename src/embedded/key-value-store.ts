@@ -10,8 +10,8 @@ export interface KeyValueStoreOptions<Commands extends JsonCommands = JsonComman
   /**
    * Your own commands: functions over keys with JSON values, which `Replica.call` and `Client.call` call by name.
    *
-   * The functions run on every replica, so they must be deterministic: they may use only their values and arguments
-   * (both are copies), `agreedTime` and `machineVersion`, and no clock, randomness or file.
+   * The functions run on every replica, so they must be deterministic: they may use only their transaction or values,
+   * their arguments, `agreedTime` and `machineVersion`, and no clock, randomness or file.
    */
   readonly commands?: (Commands & JsonCommands) | undefined
   /**

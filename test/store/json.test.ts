@@ -223,7 +223,7 @@ test('functions see the agreed time, and no other', () => {
   const { command, parse } = jsonCall('run', [])
   assert.is(parse(apply(machine, command, 1_700_000_000_000)), 1_700_000_000_000)
   throws(() => parse(apply(machine, command, null)), ['clock', /agreed time is unknown/])
-  throws(agreedTime, ['configuration', /only in run or read/])
+  throws(agreedTime, ['configuration', /only in update, view, run or read/])
 })
 
 test('lack of memory or stack stops the replica, also deep in a function', () => {
@@ -312,9 +312,9 @@ test('invalid command definitions are rejected immediately', () => {
   const wrong: readonly [unknown, RegExp][] = [
     [undefined, /expected an object of commands/],
     [{}, /expected an object of commands/],
-    [{ a: run }, /the command a accepts only the properties keys, run, read, since; got/],
-    [{ a: { run } }, /^invalid command a: must have keys, and either run or read$/],
-    [{ a: { keys, run, read: run } }, /either run or read/],
+    [{ a: run }, /the command a accepts only the properties keys, update, view, run, read, since; got/],
+    [{ a: { run } }, /^invalid command a: must have keys, and one of update, view, run and read$/],
+    [{ a: { keys, run, read: run } }, /one of update, view, run and read/],
     [{ a: { keys, run, apply: run } }, /got apply/],
     [{ a: { keys, run: 5 } }, /a\.run: must be a function, got number/],
     [{ a: { keys, run: async () => ({}) } }, /a\.run: must not be async/],

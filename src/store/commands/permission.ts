@@ -4,7 +4,6 @@ import { Code, EXPECTED_BYTES, isCall, isUserCommand, type NamedKey } from '../e
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from '../encoding/queries.ts'
 import { Role, type Roles } from '../encoding/roles.ts'
 import { readScript, TextForm } from '../encoding/script-command.ts'
-import type { JsonCalls } from '../json/json-calls.ts'
 import { isCheckedFor, readUser, type Users } from '../users/users.ts'
 import { readDataCommand } from './decoding.ts'
 import type { CommandDefinition, DataCommand } from './handler/definition.ts'
@@ -27,7 +26,7 @@ export function mayDo(
   start: number,
   end: number,
   users: Users | null,
-  calls?: JsonCalls,
+  calls?: { keysOf(bytes: Uint8Array, start: number, end: number): readonly NamedKey[] },
 ): boolean {
   const code = bytes[start] as number
   if (code >= Query.page) return mayQuery(roles, bytes, start, end)

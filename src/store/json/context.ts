@@ -29,15 +29,19 @@ export function isInCommand(): boolean {
 
 /**
  * Returns the time on which the replicas agree, in ms since 1970, for use in the functions of JSON commands. Unlike
- * `Date.now()`, it is the same on every replica. It is never earlier than the time that a `run` has seen before on one
+ * `Date.now()`, it is the same on every replica. It is never earlier than the time that a write has seen before on one
  * of the keys. Throws an `EpaxosError` with code `clock` while the replica does not know the agreed time, and with code
- * `configuration` outside `run` and `read`.
+ * `configuration` in `keys` and outside a command.
  */
 export function agreedTime(): number {
-  if (clock === null) throw outside('agreedTime', 'run or read')
+  if (clock === null) throw outside('agreedTime', 'update, view, run or read')
   const timeMs = clock()
-  if (timeMs === 0) throw new EpaxosError(ErrorCode.clock, 'agreed time is unknown on this replica')
+  if (timeMs === 0) throw unknownTime()
   return timeMs
+}
+
+export function unknownTime(): EpaxosError {
+  return new EpaxosError(ErrorCode.clock, 'agreed time is unknown on this replica')
 }
 
 /**
@@ -46,7 +50,7 @@ export function agreedTime(): number {
  * version on (docs/releases.md). Throws an `EpaxosError` with code `configuration` outside such a function.
  */
 export function machineVersion(): number {
-  if (version === null) throw outside('machineVersion', 'keys, run or read')
+  if (version === null) throw outside('machineVersion', 'the functions')
   return version
 }
 

@@ -4,7 +4,7 @@
 type Any = ReturnType<typeof JSON.parse>
 
 interface JsonCommandBase {
-  /** Maps the arguments of a call to the keys that the function receives: up to 1,024 distinct strings. */
+  /** Maps the arguments of a call to its declared keys: up to 1,024 distinct strings. */
   readonly keys: (...args: Any[]) => readonly string[]
   /**
    * The state machine version that introduced the command; 0 by default. A newer command can be called once all
@@ -28,8 +28,49 @@ export interface JsonRead extends JsonCommandBase {
   readonly read: (values: Any, ...args: Any[]) => unknown
 }
 
+/** The types of values by key, as in `` { [key: `seat/${string}`]: Seat } ``. A feed has the type of an array. */
+type AnyData = Record<string, Any>
+
+type KeyOf<Data> = keyof Data & string
+
+/**
+ * Reads the declared keys of a call, and every key that shares a `{tag}` with one of them. Any other key throws, and so
+ * does any use after the function has returned.
+ */
+export interface View<Data = AnyData> {
+  /** Returns a copy of the value; undefined if the key is absent. Throws `wrong_type` if it holds no JSON. */
+  get<Key extends KeyOf<Data>>(key: Key): Data[Key] | undefined
+  /**
+   * Runs a Redis data command in database 0, and returns its RESP3 reply: a map as a flat array, and an integer beyond
+   * ±(2⁵³−1) as a bigint. An error reply throws. A blocking command does not block.
+   */
+  redis(name: string, ...args: readonly (string | number | bigint)[]): Any
+}
+
+/** Also changes those keys. Later reads see the changes. If the function throws, all of them are rolled back. */
+export interface Tx<Data = AnyData> extends View<Data> {
+  /** Stores a value as JSON text of up to 1 MiB. The key expires after `ttlMs`; without it, it loses its TTL. */
+  put<Key extends KeyOf<Data>>(key: Key, value: Data[Key], options?: { readonly ttlMs?: number | undefined }): void
+  /** Returns whether the key existed. */
+  delete(key: KeyOf<Data>): boolean
+  /** Appends an event to a feed, and returns its number: 1, 2, 3 and so on, without gaps. */
+  append<Key extends KeyOf<Data>>(key: Key, event: Data[Key] extends readonly (infer Event)[] ? Event : never): number
+}
+
+/** A command that works on a transaction. The call resolves with the value that `update` returns. */
+export interface JsonUpdate extends JsonCommandBase {
+  readonly update: (tx: Tx<Any>, ...args: Any[]) => unknown
+}
+
+/** Like {@link JsonUpdate}, but read-only. */
+export interface JsonView extends JsonCommandBase {
+  readonly view: (tx: View<Any>, ...args: Any[]) => unknown
+}
+
+export type JsonCommand = JsonUpdate | JsonView | JsonWrite | JsonRead
+
 /** The commands of a machine, by name. */
-export type JsonCommands = Readonly<Record<string, JsonWrite | JsonRead>>
+export type JsonCommands = Readonly<Record<string, JsonCommand>>
 
 /** A machine, or its type in a client. */
 interface HasCommands<Commands extends JsonCommands> {
@@ -40,11 +81,9 @@ type CommandsOf<Machine> = Machine extends HasCommands<infer Commands> ? Command
 
 export type JsonName<Machine> = keyof CommandsOf<Machine> & string
 
-type FunctionOf<Command> = Command extends { readonly run: infer Run }
-  ? Run
-  : Command extends { readonly read: infer Read }
-    ? Read
-    : never
+type FunctionOf<Command> = Command extends unknown
+  ? Command[keyof Command & ('update' | 'view' | 'run' | 'read')]
+  : never
 
 type ArgumentsAfterValues<Run> = Run extends (values: Any, ...args: infer Args) => unknown ? Args : never
 
@@ -68,10 +107,10 @@ export type JsonArguments<Machine, Name extends JsonName<Machine>> = Longer<
 
 export type JsonResult<Machine, Name extends JsonName<Machine>> = ResultOf<CommandsOf<Machine>[Name]>
 
-type ResultOf<Command> = Command extends { readonly read: (...args: Any[]) => infer Returned }
-  ? Returned
-  : Command extends { readonly run: (...args: Any[]) => infer Returned }
-    ? ResultIn<Returned>
+type ResultOf<Command> = Command extends { readonly run: (...args: Any[]) => infer Returned }
+  ? ResultIn<Returned>
+  : FunctionOf<Command> extends (...args: Any[]) => infer Returned
+    ? Returned
     : never
 
 type ResultIn<Returned> = Returned extends { readonly result?: infer Given } ? Given : undefined

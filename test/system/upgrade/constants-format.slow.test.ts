@@ -41,6 +41,7 @@ const RENAMED: Readonly<Record<string, string>> = {
   'commands.ts MAX_STRING_BYTES': 'Format.maxStringBytes',
   'bit-fields.ts MAX_BYTES': 'Format.maxStringBytes',
   'field-ttls.ts MAX_REMOVED': 'field-times.ts MAX_REMOVED',
+  'json-calls.ts JSON_WORK': 'stored.ts JSON_WORK',
   'script-runner.ts MESSAGE_BYTES': 'messages.ts MESSAGE_BYTES',
   'introspection.ts FEW.hash': 'members.ts MAX_COMPACT_ENTRIES.hash',
   'introspection.ts FEW.set': 'members.ts MAX_COMPACT_ENTRIES.set',

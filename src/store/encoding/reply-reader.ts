@@ -1,5 +1,5 @@
-import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
-import { utf8 } from '../store/encoding/calls.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { utf8 } from './calls.ts'
 
 /** A decoded RESP reply. `Bulk` is the type of its bulk strings. */
 export type Reply<Bulk = string> = number | string | Bulk | null | readonly Reply<Bulk>[]
@@ -18,9 +18,15 @@ export function pairsOf<T>(flat: readonly T[]): (readonly [T, T])[] {
 export class ReplyReader<Bulk> {
   readonly #bytes: Uint8Array
   readonly #decode: (bulk: Uint8Array) => Bulk
+  readonly #integer: (digits: string) => number | Bulk
   #at = 0
 
-  constructor(bytes: Uint8Array, decode: (bulk: Uint8Array) => Bulk) {
+  constructor(
+    bytes: Uint8Array,
+    decode: (bulk: Uint8Array) => Bulk,
+    integer: (digits: string) => number | Bulk = Number,
+  ) {
+    this.#integer = integer
     this.#bytes = bytes
     this.#decode = decode
   }
@@ -31,7 +37,8 @@ export class ReplyReader<Bulk> {
     const end = this.#bytes.indexOf(0x0d, this.#at)
     const line = utf8(this.#bytes.subarray(this.#at, end))
     this.#at = end + 2
-    if (kind === ':' || kind === ',') return numberOf(line)
+    if (kind === ':') return this.#integer(line)
+    if (kind === ',') return numberOf(line)
     if (kind === '+') return line
     if (kind === '_') return null
     if (kind === '-') {

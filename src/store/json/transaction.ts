@@ -1,0 +1,265 @@
+import { assertNames } from '../../consensus/execution/arguments.ts'
+import { latin1 } from '../../core/base/bytes.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
+import { AllowanceExceeded, meter } from '../base/meter.ts'
+import { runCommand } from '../commands/apply.ts'
+import { CONTAINERS, DEFINITIONS } from '../commands/command-table.ts'
+import { Arguments, ReplyError } from '../commands/handler/arguments.ts'
+import { takes } from '../commands/handler/definition.ts'
+import { NO_TTL, putWithTtl } from '../commands/keys/ttl-operations.ts'
+import { utf8 } from '../encoding/calls.ts'
+import { EMPTY, TtlKind } from '../encoding/commands.ts'
+import { hashTagOf } from '../encoding/namespaces.ts'
+import { ReplyReader } from '../encoding/reply-reader.ts'
+import { isReserved } from '../encoding/reserved-keys.ts'
+import { commandTime } from '../keyspace/due-keys.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
+import { unknownTime } from './context.ts'
+import { appendEvent } from './feeds.ts'
+import { numbersIn, roundedNumbers } from './numbers.ts'
+import {
+  assertSynchronous,
+  bad,
+  bytesOf,
+  type CallEffects,
+  encoded,
+  keyBytes,
+  reservedError,
+  roundingError,
+} from './run.ts'
+import { charge, storedValue } from './stored.ts'
+import { jsonText, parseValue } from './text.ts'
+import type { JsonUpdate, JsonView, Tx } from './types.ts'
+
+/** The cost of one call of a method, beyond that of its keys and bytes, in ns. */
+const ACCESS_WORK = 1500
+
+const commands = new Map(DEFINITIONS.filter(({ flags }) => !flags.includes('internal')).map((one) => [one.name, one]))
+
+export interface TransactionOptions {
+  readonly keyspace: Keyspace
+  /** The keys that the call has declared. */
+  readonly keys: readonly Uint8Array[]
+  /** The stamp of the call, in ms since 1970; 0 if its replica did not know the agreed time. */
+  readonly stampMs: number
+  /** Returns the time that `agreedTime` does. */
+  readonly clock: () => number
+  /** Called before each access to a key that is not reserved. */
+  readonly expire: (key: Uint8Array) => void
+}
+
+/** The store has failed in the middle of an access, as at a stack overflow. No result may hide that. */
+export class StoreFailure extends Error {}
+
+/** What `update` and `view` receive. It changes the keyspace at once, and relies on the undo log. */
+export class Transaction implements Tx {
+  readonly #options: TransactionOptions
+  readonly #isView: boolean
+  /** The {@link scopeOf} each declared key. */
+  readonly #scope: ReadonlySet<string>
+  #isOpen = true
+  /** An error that ends the call even if the function catches it; null if there is none. */
+  #fatal: unknown = null
+  /** The data commands so far. */
+  #count = 0
+  /** The numbers that `get` has rounded, each with its stored text and its key; null if there are none. */
+  #rounded: Map<string, readonly [number: string, key: Uint8Array]> | null = null
+
+  private constructor(options: TransactionOptions, isView: boolean) {
+    this.#options = options
+    this.#isView = isView
+    this.#scope = new Set(options.keys.map(scopeOf))
+  }
+
+  /**
+   * Runs the function of a command, and leaves no changes to the caller. If it throws, they are rolled back.
+   *
+   * @throws what the function throws; or an `AllowanceExceeded` or a {@link StoreFailure}, even if it was caught
+   */
+  static run(command: JsonUpdate | JsonView, args: readonly unknown[], options: TransactionOptions): CallEffects {
+    const tx = new Transaction(options, 'view' in command)
+    let result = EMPTY
+    options.keyspace.attempt(() => {
+      try {
+        const returned = 'view' in command ? command.view(tx, ...args) : command.update(tx, ...args)
+        assertSynchronous(returned)
+        result = bytesOf(returned, 'result')
+        return true
+      } finally {
+        tx.#close()
+      }
+    })
+    return { result, changes: [] }
+  }
+
+  #close(): void {
+    this.#isOpen = false
+    if (this.#fatal === null) return
+    throw this.#fatal instanceof AllowanceExceeded ? this.#fatal : new StoreFailure('', { cause: this.#fatal })
+  }
+
+  get(name: string): unknown {
+    const key = this.#key(name)
+    return this.#access(() => {
+      this.#reach(key, false)
+      const bytes = storedValue(this.#options.keyspace, key)
+      if (bytes === undefined) return undefined
+      const { text, value } = parseValue(key, bytes)
+      for (const number of roundedNumbers(text)) {
+        this.#rounded ??= new Map()
+        this.#rounded.set(`${Number(number)}`, [number, key])
+      }
+      return value
+    })
+  }
+
+  put(name: string, value: unknown, options?: { readonly ttlMs?: number | undefined }): void {
+    if (options !== undefined) assertNames('a put', options, ['ttlMs'])
+    const ms = options?.ttlMs
+    if (ms !== undefined && !(Number.isSafeInteger(ms) && ms > 0))
+      throw bad(`invalid ttlMs: must be a positive integer, got ${ms}`)
+    const [key, bytes] = [this.#key(name), this.#serialized(value, 'value')]
+    this.#access(() => {
+      const { keyspace, stampMs } = this.#options
+      this.#reach(key, true)
+      if (ms !== undefined && stampMs === 0) throw unknownTime()
+      charge(bytes.length)
+      const ttl = ms === undefined ? NO_TTL : { kind: TtlKind.after, ms, sentMs: commandTime(keyspace, stampMs) }
+      const entry = ms === undefined ? -1 : keyspace.find(key, 0, key.length)
+      keyspace.events?.declare('set')
+      putWithTtl(keyspace, { bytes: key, keyStart: 0, keyEnd: key.length, entry }, ttl, bytes)
+    })
+  }
+
+  delete(name: string): boolean {
+    const key = this.#key(name)
+    return this.#access(() => {
+      this.#reach(key, true)
+      return this.#options.keyspace.remove(key, 0, key.length)
+    })
+  }
+
+  append(name: string, event: unknown): number {
+    const [key, bytes] = [this.#key(name), this.#serialized(event, 'event')]
+    return this.#access(() => {
+      this.#check(key, true)
+      charge(bytes.length)
+      return appendEvent((command, args) => this.#runCommand(command, args), key, bytes)
+    })
+  }
+
+  redis(name: string, ...args: readonly (string | number | bigint)[]): unknown {
+    const command = String(name).toLowerCase()
+    const fullName = Object.hasOwn(CONTAINERS, command) ? `${command}|${String(args[0]).toLowerCase()}` : command
+    const given = args.slice(fullName === command ? 0 : 1).map((arg) => {
+      if (typeof arg !== 'number' && typeof arg !== 'bigint' && !(typeof arg === 'string' && arg.isWellFormed()))
+        throw bad(`invalid argument of ${fullName}: must be a well-formed string, a number or a bigint`)
+      this.#assertNotRounded(`${arg}`)
+      return encoded(`${arg}`, 'an argument')
+    })
+    return this.#access(() => this.#runCommand(fullName, given))
+  }
+
+  #runCommand(name: string, given: readonly Uint8Array[]): unknown {
+    const { keyspace, stampMs: nowMs, clock } = this.#options
+    const definition = commands.get(name)
+    if (definition === undefined || definition.since > keyspace.format.number) throw bad(`unknown command ${name}`)
+    if (!takes(definition, given.length + 1)) throw bad(`wrong number of arguments for ${name}`)
+    const { keys, args, isWide } = definition.bind(new Arguments(name, [EMPTY, ...given]), 0)
+    if (isWide) throw bad(`${name} accesses keys that are not declared`)
+    for (const key of keys) this.#reach(key, definition.isWrite)
+    const seed = [nowMs >>> 0, ++this.#count] as const
+    const script = new CallTime(clock, this.#isView)
+    const command = {
+      definition,
+      keys,
+      args,
+      isWide,
+      database: 0,
+      version: 3,
+      roles: null,
+      nowMs,
+      seed,
+      script,
+    } as const
+    const reply = runCommand(keyspace, command)
+    if (reply === null) throw unknownTime()
+    charge(reply.length)
+    return new ReplyReader<string | bigint>(reply, utf8, exactInteger).next()
+  }
+
+  #key(name: string): Uint8Array {
+    return keyBytes(name, this.#options.keyspace.format)
+  }
+
+  #serialized(value: unknown, what: string): Uint8Array {
+    const text = jsonText(value, what)
+    this.#assertNotRounded(text)
+    return encoded(text, what)
+  }
+
+  #assertNotRounded(text: string): void {
+    if (this.#rounded === null) return
+    for (const number of numbersIn(text)) {
+      const stored = this.#rounded.get(number)
+      if (stored !== undefined) throw roundingError(...stored)
+    }
+  }
+
+  #reach(key: Uint8Array, writes: boolean): void {
+    this.#check(key, writes)
+    // A reserved key is declared, so its expiry precedes the call.
+    if (!isReserved(key)) this.#options.expire(key)
+  }
+
+  #check(key: Uint8Array, writes: boolean): void {
+    const { maxKeyBytes } = this.#options.keyspace.format
+    if (key.length > maxKeyBytes) throw bad(`invalid key: must be 1 to ${maxKeyBytes} bytes long`)
+    if (!this.#scope.has(scopeOf(key))) {
+      const name = JSON.stringify(new TextDecoder().decode(key))
+      throw bad(`the key ${name} is not declared in keys, and shares no {tag} with a key that is`)
+    }
+    if (writes && this.#isView) throw bad('a view must not change anything')
+    if (writes && isReserved(key)) throw reservedError(key)
+  }
+
+  /** Runs the part of a method that uses the store. It must call no code of the application. */
+  #access<Result>(run: () => Result): Result {
+    if (!this.#isOpen) throw bad('the transaction has ended: a command must be synchronous')
+    if (this.#fatal !== null) throw this.#fatal
+    try {
+      meter.spend(ACCESS_WORK)
+      return run()
+    } catch (error) {
+      // It is noted first, because the stack may have no room for another call.
+      this.#fatal = error
+      if (error instanceof EpaxosError || error instanceof ReplyError) this.#fatal = null
+      throw error instanceof ReplyError ? bad(error.message) : error
+    }
+  }
+}
+
+/** Gives the handlers the time of the call, which is drawn only if one asks for it. */
+class CallTime {
+  readonly isRead: boolean
+  readonly #clock: () => number
+
+  constructor(clock: () => number, isRead: boolean) {
+    this.#clock = clock
+    this.isRead = isRead
+  }
+
+  get nowUs(): number {
+    return 1000 * this.#clock()
+  }
+}
+
+/** What orders the accesses to a key: its tag, or else itself. A reserved key is only read, so its tag grants nothing. */
+function scopeOf(key: Uint8Array): string {
+  const tag = isReserved(key) ? null : hashTagOf(key)
+  return tag === null ? `=${latin1(key)}` : `{${latin1(tag)}`
+}
+
+function exactInteger(digits: string): number | bigint {
+  return Number.isSafeInteger(Number(digits)) ? Number(digits) : BigInt(digits)
+}
