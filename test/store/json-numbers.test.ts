@@ -19,7 +19,8 @@ type Fields = Record<string, unknown>
 /** A store with `stored` in the key `a`, and a command whose function returns the new values of `a` and `b`. */
 function storeOf(stored: string, change: (a: Fields) => unknown[], format = FORMAT_VERSION) {
   const run = ([a]: Fields[]) => ({ values: change(a as Fields) })
-  const machine = new KeyValueStore({ commands: { change: { keys: () => ['a', 'b'], run } } })
+  const read = { keys: () => ['a'], read: ([a]: Fields[]) => a }
+  const machine = new KeyValueStore({ commands: { change: { keys: () => ['a', 'b'], run }, read } })
   machine.versioning.useVersion({ format, machine: 0 })
   const apply = (command: Uint8Array) => {
     const result = new ResultBuffer()
@@ -28,9 +29,12 @@ function storeOf(stored: string, change: (a: Fields) => unknown[], format = FORM
     return result.copy()
   }
   apply(putCommand('a', stored))
-  const { command, parse } = jsonCall('change', [])
+  const call = (name: string) => {
+    const { command, parse } = jsonCall(name, [])
+    return parse(apply(command))
+  }
   const values = () => ['a', 'b'].map((key) => text(readResult(apply(getCommand(key))).value))
-  return { call: () => parse(apply(command)), values }
+  return { call: () => call('change'), read: () => call('read'), values }
 }
 
 function valuesAfter(...args: Parameters<typeof storeOf>): string[] {
@@ -56,21 +60,13 @@ test('a call that would round a number fails, and changes no key', () => {
   }
 })
 
-test('so does one that copies the rounded number to another key, or into a string', () => {
+test('so does one that computes with the number, or only returns it', () => {
   assertRefused(ORDER, (order) => [undefined, order])
-  assertRefused(ORDER, (order) => [order, [order.id]])
-  assertRefused(ORDER, (order) => [{ ...order, id: String(order.id) }, undefined])
-  assertRefused(ORDER, (order) => [order, `order-${order.id}.`])
-})
-
-test('a call may keep, drop or replace the number', () => {
-  const cases: [change: (order: Fields) => unknown[], values: string[]][] = [
-    [(order) => [order, order.paid], [ORDER, 'false']],
-    [() => [undefined, 1], ['', '1']],
-    [({ paid }) => [{ paid }, 1], ['{"paid":false}', '1']],
-    [(order) => [{ ...order, id: ID }, 1], [`{"id":"${ID}","paid":false}`, '1']],
-  ]
-  for (const [change, values] of cases) assert.equal(valuesAfter(ORDER, change), values)
+  assertRefused(ORDER, (order) => [order, (order.id as number) % 100])
+  assertRefused(ORDER, (order) => [order, order.id === Number(ID) + 1])
+  assertRefused(ID, (id) => [id, undefined])
+  throws(storeOf(ORDER, pay).read, ['wrong_type', /would be rounded/])
+  assert.equal(storeOf('{"third":0.3333333333333333}', pay).read(), { third: 1 / 3 })
 })
 
 test('a number may change its notation, and digits in a string are no number', () => {

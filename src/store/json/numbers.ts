@@ -3,9 +3,9 @@ const MAY_BE_ROUNDED = /[\d.]{16}|e-\d{3}/i
 
 const NUMBER = /\d+(?:\.\d+)?(?:e[+-]?\d+)?/gi
 
-/** Returns the numbers in any text, without their signs. */
-export function numbersIn(text: string): string[] {
-  return text.match(NUMBER) ?? []
+/** Whether a text may have {@link roundedNumbers}. This is quick. */
+export function mayBeRounded(json: string): boolean {
+  return MAY_BE_ROUNDED.test(json)
 }
 
 /**
@@ -13,9 +13,9 @@ export function numbersIn(text: string): string[] {
  * A fraction in the 17 digits with which C prints a double, such as 0.10000000000000001, stands for that double.
  */
 export function roundedNumbers(json: string): string[] {
-  if (!MAY_BE_ROUNDED.test(json)) return []
+  if (!mayBeRounded(json)) return []
   const withoutStrings = json.replaceAll(/\\./g, '').replaceAll(/"[^"]*"/g, '')
-  return numbersIn(withoutStrings).filter((text) => {
+  return (withoutStrings.match(NUMBER) ?? []).filter((text) => {
     const number = Number(text)
     if (`${number}` === text) return false
     const digits = digitsOf(text)

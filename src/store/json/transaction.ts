@@ -16,8 +16,8 @@ import { commandTime } from '../keyspace/due-keys.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { unknownTime } from './context.ts'
 import { appendEvent } from './feeds.ts'
-import { numbersIn, roundedNumbers } from './numbers.ts'
 import {
+  assertExact,
   assertSynchronous,
   bad,
   bytesOf,
@@ -25,7 +25,6 @@ import {
   encoded,
   keyBytes,
   reservedError,
-  roundingError,
 } from './run.ts'
 import { charge, storedValue } from './stored.ts'
 import { jsonText, parseValue } from './text.ts'
@@ -62,8 +61,6 @@ export class Transaction implements Tx {
   #fatal: unknown = null
   /** The data commands so far. */
   #count = 0
-  /** The numbers that `get` has rounded, each with its stored text and its key; null if there are none. */
-  #rounded: Map<string, readonly [number: string, key: Uint8Array]> | null = null
 
   private constructor(options: TransactionOptions, isView: boolean) {
     this.#options = options
@@ -104,12 +101,9 @@ export class Transaction implements Tx {
       this.#reach(key, false)
       const bytes = storedValue(this.#options.keyspace, key)
       if (bytes === undefined) return undefined
-      const { text, value } = parseValue(key, bytes)
-      for (const number of roundedNumbers(text)) {
-        this.#rounded ??= new Map()
-        this.#rounded.set(`${Number(number)}`, [number, key])
-      }
-      return value
+      const parsed = parseValue(key, bytes)
+      assertExact(key, parsed)
+      return parsed.value
     })
   }
 
@@ -154,7 +148,6 @@ export class Transaction implements Tx {
     const given = args.slice(fullName === command ? 0 : 1).map((arg) => {
       if (typeof arg !== 'number' && typeof arg !== 'bigint' && !(typeof arg === 'string' && arg.isWellFormed()))
         throw bad(`invalid argument of ${fullName}: must be a well-formed string, a number or a bigint`)
-      this.#assertNotRounded(`${arg}`)
       return encoded(`${arg}`, 'an argument')
     })
     return this.#access(() => this.#runCommand(fullName, given))
@@ -193,17 +186,7 @@ export class Transaction implements Tx {
   }
 
   #serialized(value: unknown, what: string): Uint8Array {
-    const text = jsonText(value, what)
-    this.#assertNotRounded(text)
-    return encoded(text, what)
-  }
-
-  #assertNotRounded(text: string): void {
-    if (this.#rounded === null) return
-    for (const number of numbersIn(text)) {
-      const stored = this.#rounded.get(number)
-      if (stored !== undefined) throw roundingError(...stored)
-    }
+    return encoded(jsonText(value, what), what)
   }
 
   #reach(key: Uint8Array, writes: boolean): void {
