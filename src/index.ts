@@ -12,6 +12,7 @@ export {
   type Leader,
   type Leadership,
   type Lease,
+  type LocalCallOptions,
   type LockOptions,
 } from './client/index.ts'
 export * from './consensus/index.ts'
@@ -42,5 +43,6 @@ export {
   transactionCommand,
 } from './store/encoding/commands.ts'
 export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-commands.ts'
+export type { CommandEvent } from './store/json/call-observer.ts'
 export { agreedTime, machineVersion } from './store/json/context.ts'
 export type { JsonCommands, JsonRead, JsonUpdate, JsonView, JsonWrite, Tx, View } from './store/json/types.ts'

@@ -1,8 +1,8 @@
 import type { Abortable } from '../consensus/base/abort.ts'
 import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
-import { assertNames } from '../consensus/execution/arguments.ts'
+import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../core/base/bytes.ts'
-import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import { assertPrefix, type KeyRange, type PageEntry } from '../store/encoding/queries.ts'
 
@@ -39,10 +39,10 @@ export interface KeysOptions extends KeyRange, Abortable {
   readonly token?: string
 }
 
-/** A page of keys in ascending byte order. */
+/** A page of keys in byte order. */
 export interface KeysPage {
   readonly keys: readonly string[]
-  /** Pass this as `after` to get the next page; null on the last page. */
+  /** Pass this as `after` to get the next page, or with `reverse` as `before`; null on the last page. */
   readonly next: string | null
 }
 
@@ -74,7 +74,39 @@ export function keysOptions(given: KeysArguments): KeysOptions {
   if (given.length === 0) return {}
   const [which] = given
   if (typeof which === 'string' || isBytes(which)) return { prefix: which }
-  assertNames('a page of keys', which, ['prefix', 'after', 'limit', 'consistency', 'token', 'signal'])
+  assertNames('a page of keys', which, [
+    'prefix',
+    'after',
+    'before',
+    'reverse',
+    'limit',
+    'consistency',
+    'token',
+    'signal',
+  ])
   assertPrefix(which as KeysOptions)
   return which as KeysOptions
+}
+
+/** Reads one page after the other, each when the previous one has been consumed. */
+export async function* pagesOf<Page extends KeysPage | EntriesPage>(
+  which: KeysArguments,
+  read: (options: KeysOptions) => Promise<Page>,
+): AsyncGenerator<Page, void, undefined> {
+  const options = { ...built(() => keysOptions(which)) }
+  for (;;) {
+    const page = await read(options)
+    // Copy the bytes: they are also the last key of the page, which the caller may change.
+    const next = page.next?.slice()
+    yield page
+    if (next === undefined) return
+    options[options.reverse === true ? 'before' : 'after'] = next
+  }
+}
+
+/** Explains why a replica of release 0.6.0 or older has refused a valid page query. Other errors are returned. */
+export function explainRefusedPage(error: CommandError): CommandError {
+  if (error.code !== ErrorCode.badCommand || error.message !== 'invalid key-value query') return error
+  const why = 'the replica is too old for the options before and reverse; upgrade it to a release after 0.6.0'
+  return new CommandError(ErrorCode.badCommand, 'refused', why)
 }

@@ -467,6 +467,7 @@ export class BatchExecution {
     const { replyBytes } = this.#account
     made.clear(0, MAX_SCRATCH_BYTES)
     made.begin()
+    made.isOwn = this.#results !== null
     if (!this.#applyTo(made)) {
       if (this.#exceeded === null) return this.#defer()
       // A duplicate with a larger allowance must not be applied after the client has been told of the failure.

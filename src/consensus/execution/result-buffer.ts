@@ -132,6 +132,9 @@ export class ResultBuffer {
     this.excess = isMove ? { resource, needed, isMove } : { resource, needed }
   }
 
+  /** Whether this replica took the command, and is not replaying it. It is only for diagnostics. */
+  isOwn = false
+
   /** Whether {@link profile} can reach a client of this replica. It differs between replicas. */
   acceptsProfile = false
 

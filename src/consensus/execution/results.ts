@@ -103,7 +103,7 @@ export class ResultWriter {
 
   constructor(exceeded = noneExceeded()) {
     this.#exceeded = exceeded
-    this.#out.acceptsProfile = true
+    this.#out.acceptsProfile = this.#out.isOwn = true
   }
 
   /**

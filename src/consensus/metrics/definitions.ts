@@ -13,6 +13,10 @@ const COMMITS = 'Instances committed by this replica, by path: fast (one round t
 
 const RESPONSES = 'Responses to command groups, by outcome: done, refused (not applied) or unknown (possibly applied).'
 
+const CALLS =
+  'Executions of JSON commands that this replica took, by outcome: done, failed (the function threw) or exceeded ' +
+  '(the attempt reached a limit, and was repeated or refused).'
+
 const READ_WAITS = 'Keys of quorum and token reads that waited for an instance to execute, or for its payload.'
 
 /**
@@ -130,6 +134,9 @@ export const METRICS = {
     'Commands from clients of this replica that were refused for their work, memory, reply or growth.',
     { by: 'resource' },
   ),
+  callsDone: counter('epaxos_calls_total', CALLS, { labels: { outcome: 'done' }, by: 'command' }),
+  callsFailed: counter('epaxos_calls_total', CALLS, { labels: { outcome: 'failed' }, by: 'command' }),
+  callsExceeded: counter('epaxos_calls_total', CALLS, { labels: { outcome: 'exceeded' }, by: 'command' }),
   sessions: gauge('epaxos_sessions', 'Open sessions.'),
   sessionRequests: gauge('epaxos_session_requests', 'Request numbers that sessions retain for deduplication.'),
   sessionBytes: gauge('epaxos_session_result_bytes', 'Accounted size of the results that sessions retain for retries.'),

@@ -21,6 +21,9 @@ interface StructuredMetrics {
   readonly reads: LabeledValues
   readonly resends: LabeledValues
   readonly exceeded: LabeledValues
+  readonly callsDone: LabeledValues
+  readonly callsFailed: LabeledValues
+  readonly callsExceeded: LabeledValues
   /** Null without a disk. */
   readonly freeBytes: number | null
   /** These three are null if the state machine does not report its size. */

@@ -78,6 +78,11 @@ function samplesOfDurations(name: string, { counts, sumMs }: DurationHistogram):
 }
 
 function sample(name: string, labels: Readonly<Record<string, string>>, value: number): string {
-  const texts = Object.entries(labels).map(([label, text]) => `${label}=${JSON.stringify(text)}`)
+  const texts = Object.entries(labels).map(([label, text]) => `${label}="${escaped(text)}"`)
   return `${name}${texts.length === 0 ? '' : `{${texts.join(',')}}`} ${value}`
+}
+
+/** The text format has only three escapes, unlike JSON. */
+function escaped(text: string): string {
+  return text.replace(/["\\]/g, '\\$&').replaceAll('\n', '\\n')
 }

@@ -20,7 +20,7 @@ export interface QueryOptions extends Abortable {
    *   the log. A read of several keys goes through the log across regions, or if one of them is being written.
    * - `log`: the same guarantee, always through the log.
    * - `stale`: reads the local state, which may lack acknowledged writes.
-   * - `min`: reads one key of the local state, once that has caught up with `token`. Contacts no other replica.
+   * - `min`: reads the local state, once its keys have caught up with `token`. Contacts no other replica.
    */
   readonly consistency?: Consistency | undefined
   /** For a `min` read: the `token` of any replica or client. Defaults to this replica's. */
@@ -33,7 +33,8 @@ export type ProposeOptions = Abortable & (GroupOptions | { readonly [Name in key
 /** The methods that `withSignal` keeps. */
 export type Calls<Of> = Pick<Of, Extract<keyof Of, CallName>>
 
-type CallName = 'propose' | 'query' | 'withSignal' | 'call' | 'put' | 'get' | 'delete' | 'increment' | 'transaction'
+type CallName =
+  'propose' | 'query' | 'withSignal' | 'call' | 'callLocal' | 'put' | 'get' | 'delete' | 'increment' | 'transaction'
 
 const LINEARIZABLE = { consistency: 'linearizable', token: '' } as const
 

@@ -168,6 +168,8 @@ export class EpaxosError extends Error {
 export class CommandError extends EpaxosError {
   override readonly name = 'CommandError'
   readonly outcome: Outcome
+  /** The name of the JSON command, if its function has run and failed. */
+  declare readonly command?: string
 
   constructor(code: ErrorCode, outcome: Outcome, message: string, options?: { cause?: unknown }) {
     super(code, message, options)

@@ -15,6 +15,7 @@ import type { Diagnostics } from './diagnostics.ts'
 import { type ParsedChange, parseChange } from './json.ts'
 import {
   callFunction,
+  callLocal,
   deleteValue,
   getValue,
   type HttpCall,
@@ -30,6 +31,7 @@ import { ContentType, type HttpReply } from './reply.ts'
 import {
   CLIENT_PATH,
   checkNoRead,
+  consistencyOf,
   fieldsOf,
   type Head,
   malformed,
@@ -168,6 +170,9 @@ export class Routes {
     if (target.name === 'collection') return callCollection(target, call)
     if (target.name === 'browse') return browseKey(target.key, call)
     if (target.name === 'keys') return listKeys(call)
+    const consistency = target.name === 'call' ? consistencyOf(query) : null
+    if (target.name === 'call' && (consistency === 'stale' || consistency === 'min'))
+      return callLocal(target.command, consistency, call)
     if (target.name === 'watch') return this.#afterChange(reply, () => this.#watch(call))
     if (target.name === 'instances')
       return void this.#port.diagnostics.histories(reply, instancesOf(target.instance, query))

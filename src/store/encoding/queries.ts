@@ -9,7 +9,7 @@ import { type Bytes, MAX_KEY_BYTES } from './commands.ts'
  *
  * | query | bytes |
  * |---|---|
- * | page | u8 code, u8 flags `WITH_…`, u16 prefix length, u16 limit, prefix, `after` (the rest) |
+ * | page | u8 code, u8 flags, u16 prefix length, u16 limit, prefix, `after`; if `BOUNDED`: `before`, its u16 length |
  * | scan | u8 code, u8 {@link ScanType}, u16 prefix length, u32 cursor, u16 count, prefix |
  * | sizes | u8 code |
  *
@@ -31,6 +31,10 @@ export const WITH_VALUES = 1
  * Requests the {@link ScanType} of each key.
  */
 export const WITH_TYPES = 2
+/** The page has an upper bound. */
+export const BOUNDED = 4
+/** The page is in descending order. */
+export const REVERSED = 8
 
 /** The types of collections, as `TYPE` names them. Only a paged string is stored as one (paged-string.ts). */
 export const TYPES = ['hash', 'set', 'zset', 'list', 'stream', 'string'] as const
@@ -46,6 +50,10 @@ export interface KeyRange {
   readonly prefix?: Bytes
   /** Returns only keys greater than this one, which need not exist. */
   readonly after?: Bytes
+  /** Returns only keys less than this one, which need not exist. */
+  readonly before?: Bytes
+  /** Starts at the greatest key of the range, and descends. Default: false. */
+  readonly reverse?: boolean
   /** The maximum number of keys: 1 to 1,000 (the default). A page with large values may have fewer. */
   readonly limit?: number
 }
@@ -69,18 +77,25 @@ export function assertPrefix(range: KeyRange): void {
 
 /** Builds a query for a page of keys in byte order. Throws an `EpaxosError` with code `bad_command` or `too_large`. */
 export function pageCommand(
-  { prefix = '', after = '', limit = MAX_PAGE_KEYS }: KeyRange = {},
+  { prefix = '', after = '', before, reverse = false, limit = MAX_PAGE_KEYS }: KeyRange = {},
   values = false,
   types = false,
 ): Uint8Array {
   const [start, last] = [keyBytes('prefix', prefix), keyBytes('after', after)]
-  const query = new Uint8Array(PAGE_HEADER_BYTES + start.length + last.length)
+  const bound = before === undefined ? null : keyBytes('before', before)
+  if (typeof reverse !== 'boolean')
+    throw new EpaxosError(ErrorCode.badCommand, `invalid reverse: must be true or false, got ${typeof reverse}`)
+  const boundAt = PAGE_HEADER_BYTES + start.length + last.length
+  const query = new Uint8Array(boundAt + (bound === null ? 0 : bound.length + 2))
   query[0] = Query.page
-  query[1] = (values ? WITH_VALUES : 0) + (types ? WITH_TYPES : 0)
+  query[1] = (values ? WITH_VALUES : 0) + (types ? WITH_TYPES : 0) + (bound ? BOUNDED : 0) + (reverse ? REVERSED : 0)
   writeU16(query, 2, start.length)
   writeU16(query, 4, keyCount('limit', limit))
   query.set(start, PAGE_HEADER_BYTES)
   query.set(last, PAGE_HEADER_BYTES + start.length)
+  if (bound === null) return query
+  query.set(bound, boundAt)
+  writeU16(query, query.length - 2, bound.length)
   return query
 }
 

@@ -44,7 +44,7 @@ export function jsonCall<Result>(name: string, args: readonly unknown[]): Call<R
   const text = encoder.encode(`[${JSON.stringify(name)},${jsonText(given, `${name}: arguments`)}]`)
   const command = new Uint8Array(TEXT_AT + text.length)
   command.set(text, TEXT_AT)
-  return { command, parse: parseResult<Result> }
+  return { command, parse: (result) => parseResult<Result>(result, name) }
 }
 
 export interface SentCall {
@@ -119,12 +119,12 @@ export function isReadResult(result: Uint8Array): boolean {
 }
 
 /** Parses a result. Throws a `CommandError` if the function failed. */
-function parseResult<Result>(result: Uint8Array): Result {
+function parseResult<Result>(result: Uint8Array, command: string): Result {
   const code = CODES[result[0] as number] ?? null
   if (code === null) return (result.length === 1 ? undefined : JSON.parse(decoder.decode(result.subarray(1)))) as Result
   const why = unpadded(result.subarray(MESSAGE_AT, CODE_AT))
-  if (code !== ErrorCode.commandFailed) throw new CommandError(code, 'refused', why)
-  throw new CallError(unpadded(result.subarray(CODE_AT)) || code, why)
+  if (code !== ErrorCode.commandFailed) throw Object.assign(new CommandError(code, 'refused', why), { command })
+  throw Object.assign(new CallError(unpadded(result.subarray(CODE_AT)) || code, why), { command })
 }
 
 function unpadded(text: Uint8Array): string {

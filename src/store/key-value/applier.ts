@@ -42,6 +42,7 @@ export class Applier {
 
   apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const { keyspace, users, texts } = this.#state
+    const { observer } = this.#calls
     const onlyDeletes = isDeletion(bytes, start, end, keyspace.format)
     const allowance = onlyDeletes ? NO_LIMITS : result.allowance
     const code = bytes[start] as number
@@ -59,6 +60,7 @@ export class Applier {
       else this.#applyAtomically(bytes, start, end, result)
     } catch (error) {
       texts.rollBack()
+      observer.failure = { error }
       if (!(error instanceof AllowanceExceeded)) throw error
       result.restart()
       result.isHalted = false
@@ -66,6 +68,7 @@ export class Applier {
     } finally {
       meter.end()
       if (isProfiled) this.#profiler.end(result, allowance)
+      if (observer.name !== null) observer.end(result.isOwn, result.excess !== null)
     }
     // Work is charged before it is done, so what exceeded the allowance was not done.
     result.addWork(Math.min(meter.work, allowance.work))

@@ -133,6 +133,17 @@ export class KeyOrder {
     }
   }
 
+  /** Like {@link from}, for the keys that are less than `key`, in descending order. Null is above all keys. */
+  *below(key: Uint8Array | null): Iterable<number> {
+    if (this.#leaves.length === 0) return
+    const first = key === null ? this.#leaves.length - 1 : this.#leafOf(key, 0, key.length)
+    for (let at = first; at >= 0; at--) {
+      const leaf = this.#leaves[at] as Int32Array
+      const end = at === first && key !== null ? this.#indexIn(at, key, 0, key.length) : (this.#counts[at] as number)
+      for (let index = end - 1; index >= 0; index--) yield leaf[index] as number
+    }
+  }
+
   #addLeaf(at: number, records: Int32Array): void {
     const leaf = new Int32Array(LEAF_RECORDS)
     leaf.set(records)

@@ -8,9 +8,11 @@ import { Profiler } from '../base/profiler.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
 import { EMPTY, keyWeight, MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
 import {
+  BOUNDED,
   MAX_PAGE_KEYS,
   PAGE_HEADER_BYTES,
   Query,
+  REVERSED,
   SCAN_HEADER_BYTES,
   ScanType,
   WITH_TYPES,
@@ -31,6 +33,14 @@ const HOMES_PER_SCAN = 1 << 13
 
 /** A listing skips at most this many flushed records, in a few ms. If there are more, it waits for their sweep. */
 const MAX_SKIPPED = 20_000
+
+/** The keys with a prefix that lie strictly between two bounds. */
+interface Range {
+  readonly prefix: Uint8Array
+  readonly after: Uint8Array
+  readonly before: Uint8Array | null
+  readonly isReversed: boolean
+}
 
 /**
  * Executes the queries of queries.ts on a keyspace, and shows its keys to watches. Only a page or a watch with a
@@ -98,7 +108,7 @@ export class KeyQueries implements Queries, Watchable {
   /** The value of a collection or a paged string is omitted, as it is when it changes. */
   each(prefix: Uint8Array, after: Uint8Array, visit: (...entry: Parameters<EntryListener>) => boolean): boolean {
     const { records } = this.#keyspace.keyspaceFor(prefix)
-    return this.#each(prefix, after, (record) => {
+    return this.#each({ prefix, after, before: null, isReversed: false }, (record) => {
       const [bytes, keyEnd] = [records.bytes(record), records.valueStart(record)]
       const omitted = records.isCollection(record) ? typeAt(bytes, keyEnd) : undefined
       const end = omitted === undefined ? records.valueEnd(record) : keyEnd
@@ -106,15 +116,20 @@ export class KeyQueries implements Queries, Watchable {
     })
   }
 
-  #each(prefix: Uint8Array, after: Uint8Array, visit: (record: number) => boolean): boolean {
+  /** Visits the records of a range until `visit` returns false. Returns whether it has visited all. */
+  #each({ prefix, after, before, isReversed }: Range, visit: (record: number) => boolean): boolean {
     const { records, order, flushed } = this.#keyspace.keyspaceFor(prefix)
-    // Start at `after` or at the prefix, whichever is greater.
-    const isAfter = compareBytes(after, 0, after.length, prefix, 0, prefix.length) >= 0
-    for (const record of (order as KeyOrder).from(isAfter ? after : prefix)) {
-      const bytes = records.bytes(record)
-      const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
-      if (isAfter && equalBytes(bytes, keyStart, keyEnd, after, 0, after.length)) continue
-      if (!hasPrefix(bytes, keyStart, keyEnd, prefix)) return true
+    const sorted = order as KeyOrder
+    const candidates = isReversed
+      ? sorted.below(lesser(before, endOfPrefix(prefix)))
+      : sorted.from(lesser(prefix, after) === prefix ? after : prefix)
+    for (const record of candidates) {
+      if (records.compareKey(record, after, 0, after.length) <= 0) {
+        if (isReversed) return true
+        continue
+      }
+      if (!hasPrefix(records.bytes(record), records.keyStart(record), records.valueStart(record), prefix)) return true
+      if (before !== null && records.compareKey(record, before, 0, before.length) >= 0) return true
       if (!flushed?.has(record) && !visit(record)) return false
     }
     return true
@@ -123,15 +138,13 @@ export class KeyQueries implements Queries, Watchable {
   #page(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     const flags = bytes[start + 1] as number
     const [hasValues, hasTypes] = [(flags & WITH_VALUES) !== 0, (flags & WITH_TYPES) !== 0]
-    const prefixStart = start + PAGE_HEADER_BYTES
-    const prefixEnd = prefixStart + readU16(bytes, start + 2)
     const moreAt = result.length
     result.u32(0)
     let left = readU16(bytes, start + 4)
-    const [prefix, after] = [bytes.subarray(prefixStart, prefixEnd), bytes.subarray(prefixEnd, end)]
-    const keyspace = this.#keyspace.keyspaceFor(prefix)
+    const range = rangeOf(bytes, start, end)
+    const keyspace = this.#keyspace.keyspaceFor(range.prefix)
     const { records } = keyspace
-    const isLastPage = this.#each(prefix, after, (record) => {
+    const isLastPage = this.#each(range, (record) => {
       if (left-- === 0 || result.length > PAGE_BYTES) return false
       const isOmitted = isString(records, record) && stringLength(records, record) > MAX_VALUE_BYTES
       const type = isOmitted ? ScanType.collection + PAGED_STRING : scanTypeOf(records, record)
@@ -144,6 +157,35 @@ export class KeyQueries implements Queries, Watchable {
     })
     if (!isLastPage) result.patchU32(moreAt, 1)
   }
+}
+
+/** The range of a valid page query. */
+function rangeOf(bytes: Uint8Array, start: number, end: number): Range {
+  const flags = bytes[start + 1] as number
+  const prefixEnd = start + PAGE_HEADER_BYTES + readU16(bytes, start + 2)
+  const afterEnd = end - boundBytes(bytes, start, end)
+  return {
+    prefix: bytes.subarray(start + PAGE_HEADER_BYTES, prefixEnd),
+    after: bytes.subarray(prefixEnd, afterEnd),
+    before: afterEnd === end ? null : bytes.subarray(afterEnd, end - 2),
+    isReversed: (flags & REVERSED) !== 0,
+  }
+}
+
+/** The size of the upper bound of a page query, with its length; 0 if it has none. */
+function boundBytes(bytes: Uint8Array, start: number, end: number): number {
+  return ((bytes[start + 1] as number) & BOUNDED) === 0 ? 0 : readU16(bytes, end - 2) + 2
+}
+
+/** The least key above all keys with this prefix; null if there is none. */
+function endOfPrefix(prefix: Uint8Array): Uint8Array | null {
+  const last = prefix.findLastIndex((byte) => byte < 0xff)
+  return last < 0 ? null : prefix.subarray(0, last + 1).with(last, (prefix[last] as number) + 1)
+}
+
+/** Null is above all keys. */
+function lesser(a: Uint8Array | null, b: Uint8Array | null): Uint8Array | null {
+  return b === null || (a !== null && compareBytes(a, 0, a.length, b, 0, b.length) <= 0) ? a : b
 }
 
 function skipsTooMany({ flushed }: Keyspace, prefix: Uint8Array): boolean {
@@ -252,9 +294,10 @@ function check(bytes: Uint8Array, start: number, end: number): void {
   const header = isPage ? PAGE_HEADER_BYTES : SCAN_HEADER_BYTES
   const prefix = readU16(bytes, start + 2)
   const count = readU16(bytes, start + (isPage ? 4 : 8))
-  const after = end - start - header - prefix
-  const isKnown = isPage ? flags <= WITH_VALUES + WITH_TYPES : code === Query.scan
-  const areLengths = prefix <= MAX_KEY_BYTES && after >= 0 && after <= (isPage ? MAX_KEY_BYTES : 0)
+  const bound = isPage ? boundBytes(bytes, start, end) : 0
+  const after = end - start - header - prefix - bound
+  const isKnown = isPage ? flags <= WITH_VALUES + WITH_TYPES + BOUNDED + REVERSED : code === Query.scan
+  const areLengths = Math.max(prefix, bound - 2) <= MAX_KEY_BYTES && after >= 0 && after <= (isPage ? MAX_KEY_BYTES : 0)
   if (isKnown && areLengths && count >= 1 && count <= MAX_PAGE_KEYS) return
   throw new EpaxosError(ErrorCode.badCommand, 'invalid key-value query')
 }

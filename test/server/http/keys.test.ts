@@ -1,7 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
+import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { MAX_PAGE_KEYS } from '../../../src/store/encoding/queries.ts'
+import type { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { runOnKey } from '../../support/store/sample-collections.ts'
 import { rejects } from '../../support/throws.ts'
@@ -172,6 +174,61 @@ test('the client gives pages of texts, and of bytes with their values', async ()
   await rejects(db.keys({ prefix: Uint8Array.of(0xff) }), ['malformed', /key is not UTF-8/])
   await rejects(db.keys({ limit: 0 }), ['bad_command', /limit/])
   await db.close()
+})
+
+test('pages descend, and keep both bounds, over HTTP and in the iterators of the client', async () => {
+  const db = await connect(replicas.urls)
+  await Promise.all(
+    ['range.', 'range0', ...[...'abcdefg'].map((name) => `range/${name}`)].map((key) => db.put(key, '')),
+  )
+  const cases = [
+    [{ reverse: true }, 'gf ed cb a'],
+    [{ before: 'range/e' }, 'ab cd'],
+    [{ after: 'range/a', before: 'range/g', reverse: true }, 'fe dc b'],
+    [{ after: 'range/a', before: 'range/g' }, 'bc de f'],
+    [{ after: 'range/e', before: 'range/b', reverse: true }, ''],
+    [{ before: '' }, ''],
+  ] as const
+  const shown = (pages: (readonly string[])[]) => pages.map((keys) => keys.join('').replaceAll('range/', '')).join(' ')
+  for (const [range, expected] of cases) {
+    const options = { prefix: 'range/', limit: 2, ...range }
+    assert.is(shown(await Array.fromAsync(db.keyPages(options), ({ keys }) => keys)), expected)
+    const entries = await Array.fromAsync(db.entryPages(options), (one) => one.entries)
+    assert.is(shown(entries.map((some) => some.map(({ key }) => String(Buffer.from(key))))), expected)
+    const pages: string[][] = []
+    let query: string | null = `?${Object.entries(options)
+      .map((field) => field.join('='))
+      .join('&')}`
+    while (query !== null) {
+      const { keys, next }: Page = await page(query, pages.length % 3)
+      pages.push(keys.map(({ key }) => key as string))
+      query = next
+    }
+    assert.is(shown(pages), expected)
+  }
+  for (const query of ['reverse=1', 'before=a&before64=YQ', 'before64=*'])
+    assert.is(codeOf(await ask(url(), 'GET', `/keys?${query}`)), 'malformed', query)
+  await rejects(db.keyPages({ prefix: undefined as never }).next(), ['bad_command', /prefix/])
+  await db.close()
+})
+
+test('the client explains why a replica without upper bounds has refused a page', async () => {
+  const db = await connect(url())
+  const { queries } = requestsOf(replicas.replica(0)).machine as KeyValueMachine
+  const prepare = queries.prepare.bind(queries)
+  // Release 0.6.0 knows two flags, and refuses the others as this one refuses a fifth.
+  queries.prepare = (bytes, start, end) =>
+    prepare((bytes[start + 1] as number) > 3 ? bytes.with(start + 1, 16) : bytes, start, end)
+  try {
+    await Promise.all([
+      rejects(db.keys({ reverse: true }), ['bad_command', /too old for the options before and reverse/]),
+      rejects(db.entries({ before: 'a' }), ['bad_command', /too old/]),
+      db.keys({ prefix: 'range/', reverse: false }),
+    ])
+  } finally {
+    queries.prepare = prepare
+    await db.close()
+  }
 })
 
 test.run()

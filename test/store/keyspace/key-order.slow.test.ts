@@ -89,8 +89,13 @@ test('pages are what a sorted array gives, while the order is built and afterwar
       const hasAfter = random.chance(0.7)
       const limit = 1 + random.below(50)
       const all = [...model.keys()].sort()
-      const wanted = all.filter((each) => each.startsWith(prefix) && (!hasAfter || each > after))
-      const got = page(store, { prefix: bytesOf(prefix), limit, ...(hasAfter && { after: bytesOf(after) }) }, true)
+      const before = random.chance(0.5) ? null : randomKey(random).slice(0, random.below(5))
+      const reverse = random.chance(0.5)
+      const wanted = (reverse ? all.reverse() : all).filter(
+        (each) => each.startsWith(prefix) && (!hasAfter || each > after) && (before === null || each < before),
+      )
+      const bounds = { ...(hasAfter && { after: bytesOf(after) }), ...(before !== null && { before: bytesOf(before) }) }
+      const got = page(store, { prefix: bytesOf(prefix), limit, reverse, ...bounds }, true)
       const where = `seed ${seed}, round ${round}, step ${i}`
       assert.equal(
         got.entries.map((entry) => keyOf(entry.key)),
@@ -178,6 +183,11 @@ test('queries are not commands, and malformed ones are refused', () => {
   for (const limit of [0, 1.5, 1001, Number.NaN]) throws(() => pageCommand({ limit }), 'bad_command')
   throws(() => pageCommand({ prefix: 'x'.repeat(8193) }), 'too_large')
   throws(() => pageCommand({ after: 7 as never }), 'bad_command')
+  throws(() => pageCommand({ before: 'x'.repeat(8193) }), 'too_large')
+  throws(() => pageCommand({ reverse: 'false' as never }), 'bad_command')
+  // The length of the upper bound reaches into the prefix.
+  const bounded = pageCommand({ prefix: 'a', before: 'b' })
+  throws(() => store.queries.prepare(bounded.with(-2, 2), 0, bounded.length), 'bad_command')
   throws(() => scanCommand(2 ** 32, 1), 'bad_command')
   for (const result of [new Uint8Array(0), utf8('nonsense'), Uint8Array.of(0, 0, 0, 0, 0, 9)]) {
     throws(() => readPage(result), 'malformed')

@@ -279,7 +279,7 @@ export class ClientRequests {
   ): void {
     if (mode === 'min') {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond, false, requester)) return
-      throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: each command must read exactly one key')
+      throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: a command must write no key, and read 1 to 512')
     }
     const isLocal = mode === 'local' && this.#isFresh
     if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester, false)

@@ -20,6 +20,7 @@ export function metricsOf(member: Member): MemberMetrics {
   const { complete, partial, repeated, timedOut: timed_out, abandoned, refused } = reads.counts
   const { instances, commands, halted, cycles, voidBatches } = executor.counts
   const { sessions, numbers: sessionRequests, bytes: sessionBytes, tombstones } = executor.sessions.kept
+  const calls = options.machine.keyspace?.callCounts
   const { members } = identity.members
   const up = members.map(({ id }, row) => [id, Number(core.peers.alive(row))] as const)
   // The core keeps its last measurement of a peer that is down.
@@ -53,6 +54,9 @@ export function metricsOf(member: Member): MemberMetrics {
     voidBatches,
     undeclaredScripts: halted,
     exceeded: { ...maxAllowances.exceeded },
+    callsDone: Object.fromEntries(calls?.done ?? []),
+    callsFailed: Object.fromEntries(calls?.failed ?? []),
+    callsExceeded: Object.fromEntries(calls?.exceeded ?? []),
     backlogInstances: core.backlog.instances,
     backlogBytes: backlogBytes(core, engine, checkpointer),
     peerMemoryBytes:
@@ -117,6 +121,9 @@ export const NO_MEMBER = {
   reads: {},
   resends: {},
   exceeded: {},
+  callsDone: {},
+  callsFailed: {},
+  callsExceeded: {},
   freeBytes: null,
   liveBytes: null,
   memoryLimitBytes: null,

@@ -255,7 +255,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read of several keys bypasses the log across regions',
     patches: [
-      { file: NODE_READS, from: 'upTo === null && core.peers.floorMs === 0', to: 'upTo === null' },
+      { file: NODE_READS, from: 'upTo !== null || core.peers.floorMs === 0', to: 'true' },
       { file: 'server/redis/commands/data.ts', from: 'needsLog: keys.length > 1', to: 'needsLog: false' },
     ],
     detector: MULTI_KEY_TESTS,
