@@ -43,6 +43,10 @@ The exit codes are those of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`m
       changed: 'Read the key again, then retry with the new precondition.',
       held: 'Retry later, or use a longer timeout.',
       lost: 'Stop the work that the lock protects, then acquire it again.',
+      feed_trimmed:
+        'Rebuild what the consumer derives from the feed, or accept the loss and follow from `feed.start()`.',
+      feed_replaced:
+        'Reconcile what the consumer has done with the store, then follow from `feed.start()` or `feed.end()`.',
       wrong_type: 'Use a command for the type of the key, or another key. Store long numbers as strings.',
       command_failed: 'The message comes from the function. Fix the arguments or the function.',
       not_counter: 'Use `put` to set the key to a number, or another key.',

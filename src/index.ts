@@ -8,6 +8,8 @@ export {
   type ConnectOptions,
   connect,
   type ElectOptions,
+  type Feed,
+  type FeedEntry,
   type InProcessOptions,
   type Leader,
   type Leadership,

@@ -6,7 +6,7 @@ import { dataCommand } from '../store/encoding/data-command.ts'
 import { pairsOf, type Reply, ReplyReader } from '../store/encoding/reply-reader.ts'
 
 /** The part of the client that collections use. */
-interface Store {
+export interface Store {
   execute(command: Uint8Array, options?: { readonly reads?: boolean }): Promise<Uint8Array>
 }
 
@@ -14,7 +14,7 @@ interface Store {
  * Base class of the Redis data types; Redis clients see the same data. All strings are UTF-8. Each method is one atomic
  * command and rejects like the client's methods, or with code `wrong_type` if the key holds another type.
  */
-abstract class Collection {
+export abstract class Collection {
   readonly #store: Store
   readonly #key: Bytes
 

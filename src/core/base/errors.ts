@@ -52,6 +52,10 @@ export const ErrorCode = {
   held: 'held',
   /** The lock or leadership was lost, because it was not renewed in time or its key was deleted. */
   lost: 'lost',
+  /** The next event of a feed was trimmed or deleted before the consumer read it. */
+  feedTrimmed: 'feed_trimmed',
+  /** A feed no longer has the history up to a position: it was deleted, or restored from an older backup. */
+  feedReplaced: 'feed_replaced',
   /** The key or path does not exist, or a backup was requested from a replica that stores nothing on disk. */
   notFound: 'not_found',
   /** The path does not support this HTTP method. */

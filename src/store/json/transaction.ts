@@ -136,9 +136,9 @@ export class Transaction implements Tx {
   append(name: string, event: unknown): number {
     const [key, bytes] = [this.#key(name), this.#serialized(event, 'event')]
     return this.#access(() => {
-      this.#check(key, true)
+      this.#reach(key, true)
       charge(bytes.length)
-      return appendEvent((command, args) => this.#runCommand(command, args), key, bytes)
+      return appendEvent(this.#options.keyspace, key, bytes, this.#options.stampMs)
     })
   }
 

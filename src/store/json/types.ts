@@ -53,7 +53,10 @@ export interface Tx<Data = AnyData> extends View<Data> {
   put<Key extends KeyOf<Data>>(key: Key, value: Data[Key], options?: { readonly ttlMs?: number | undefined }): void
   /** Returns whether the key existed. */
   delete(key: KeyOf<Data>): boolean
-  /** Appends an event to a feed, and returns its number: 1, 2, 3 and so on, without gaps. */
+  /**
+   * Appends an event of up to 1 MiB to a feed (`Client.feed`), and returns its number: 1, 2, 3 and so on, without gaps.
+   * Throws `wrong_type` if the key holds something else, and `clock` like `agreedTime`.
+   */
   append<Key extends KeyOf<Data>>(key: Key, event: Data[Key] extends readonly (infer Event)[] ? Event : never): number
 }
 

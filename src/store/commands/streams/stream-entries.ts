@@ -81,13 +81,18 @@ function add(context: CommandContext): void {
   if (found === null && !makes) return out.nothing()
   const stream = new Stream(found ?? context.make(context.keys[0] as Uint8Array, 'stream'))
   const id = newId(context, text, stream.last)
-  stream.entries.insert(stream.entries.count, entryOf(keyOf(id), packed(fields)))
-  stream.last = id
-  stream.added++
+  addEntry(stream, id, fields)
   const isTrimmed = trim !== null && trimmed(stream, trim) > 0
   stream.save()
   if (isTrimmed) context.keyspace.events?.report(context.keys[0] as Uint8Array, 'xtrim')
   out.text(idText(id))
+}
+
+/** Appends an entry, whose ID must be above the last one. The caller saves the stream. */
+export function addEntry(stream: Stream, id: Id, fields: readonly Uint8Array[]): void {
+  stream.entries.insert(stream.entries.count, entryOf(keyOf(id), packed(fields)))
+  stream.last = id
+  stream.added++
 }
 
 function packed(fields: readonly Uint8Array[]): Uint8Array {
