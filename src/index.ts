@@ -16,6 +16,7 @@ export {
   type Lease,
   type LocalCallOptions,
   type LockOptions,
+  type Timer,
 } from './client/index.ts'
 export * from './consensus/index.ts'
 export { CallError } from './core/base/errors.ts'

@@ -200,6 +200,8 @@ export const METRICS = {
   freeBytes: gauge('epaxos_disk_free_bytes', 'Free disk space at the latest check.'),
   nearlyFull: gauge('epaxos_disk_nearly_full', 'Whether writes are refused because the disk is nearly full (1 or 0).'),
   full: gauge('epaxos_disk_full', 'Whether the replica has stopped participating because the disk is full (1 or 0).'),
+  pendingTimers: gauge('epaxos_timers_pending', 'Timers that have yet to run their command.'),
+  failedTimers: gauge('epaxos_timers_failed', 'Timers that have failed, and wait to be retried or deleted.'),
   liveBytes: gauge('epaxos_memory_used_bytes', 'Logical size of the state, which counts against the memory limit.'),
   memoryLimitBytes: gauge('epaxos_memory_limit_bytes', 'Memory limit of the cluster: the smallest among the members.'),
   ownMemoryLimitBytes: gauge('epaxos_memory_own_limit_bytes', 'Memory limit of this replica.'),

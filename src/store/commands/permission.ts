@@ -38,6 +38,7 @@ export function mayDo(
 
 /** A page or a scan step returns only keys with its prefix. The sizes query covers all keys. */
 function mayQuery(roles: Roles, bytes: Uint8Array, start: number, end: number): boolean {
+  if (bytes[start] === Query.timers && bytes[start + 1] === Query.page) return mayQuery(roles, bytes, start + 1, end)
   const code = bytes[start]
   const from = start + (code === Query.page ? PAGE_HEADER_BYTES : SCAN_HEADER_BYTES)
   const to = from + readU16(bytes, start + 2)

@@ -12,6 +12,7 @@ import { type Bytes, MAX_KEY_BYTES } from './commands.ts'
  * | page | u8 code, u8 flags, u16 prefix length, u16 limit, prefix, `after`; if `BOUNDED`: `before`, its u16 length |
  * | scan | u8 code, u8 {@link ScanType}, u16 prefix length, u32 cursor, u16 count, prefix |
  * | sizes | u8 code |
+ * | timers | u8 code, and a page, which lists the timers instead of the keys |
  *
  * Their results, after the `u8 outcome` that starts every result:
  *
@@ -21,7 +22,7 @@ import { type Bytes, MAX_KEY_BYTES } from './commands.ts'
  * | scan | u32 cursor; per key: u32 key length, key |
  * | sizes | u32 total number of keys, and the 256 counts of `Keyspace.marked` |
  */
-export const Query = { page: 0x80, scan: 0x81, sizes: 0x82 } as const
+export const Query = { page: 0x80, scan: 0x81, sizes: 0x82, timers: 0x83 } as const
 export type Query = (typeof Query)[keyof typeof Query]
 
 export const PAGE_HEADER_BYTES = 6

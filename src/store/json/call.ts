@@ -14,7 +14,7 @@ import { jsonText } from './text.ts'
 // the thrown error. Both are padded with zeros.
 
 const TIME_AT = 1
-const TEXT_AT = 9
+export const TEXT_AT = 9
 
 const DONE = 0
 const READ = 255
@@ -38,13 +38,17 @@ const decoder = new TextDecoder()
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** Builds a call. Throws an `EpaxosError` with code `bad_command` if the arguments cannot be represented as JSON. */
-export function jsonCall<Result>(name: string, args: readonly unknown[]): Call<Result> {
-  // Trailing undefined arguments count as omitted.
-  const given = args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1)
-  const text = encoder.encode(`[${JSON.stringify(name)},${jsonText(given, `${name}: arguments`)}]`)
+export function jsonCall<Result>(name: string | null, args: readonly unknown[]): Call<Result> {
+  const given = givenArguments(args)
+  const text = encoder.encode(`[${JSON.stringify(name)},${jsonText(given, `${name ?? 'timer'}: arguments`)}]`)
   const command = new Uint8Array(TEXT_AT + text.length)
   command.set(text, TEXT_AT)
-  return { command, parse: (result) => parseResult<Result>(result, name) }
+  return { command, parse: (result) => parseResult<Result>(result, name ?? '') }
+}
+
+/** Trailing undefined arguments count as omitted. */
+export function givenArguments(args: readonly unknown[]): readonly unknown[] {
+  return args.slice(0, args.findLastIndex((arg) => arg !== undefined) + 1)
 }
 
 export interface SentCall {
@@ -54,13 +58,19 @@ export interface SentCall {
 
 /** Parses the call `bytes[start, end)`; null if it is malformed. */
 export function readCall(bytes: Uint8Array, start: number, end: number): SentCall | null {
+  const [name, args] = readArray(bytes, start, end)
+  return typeof name === 'string' && Array.isArray(args) ? { name, args } : null
+}
+
+/** Parses the text of a call; empty if it is no array. */
+export function readArray(bytes: Uint8Array, start: number, end: number): readonly unknown[] {
   try {
-    const [name, args] = JSON.parse(strictDecoder.decode(bytes.subarray(start + TEXT_AT, end)))
-    if (typeof name === 'string' && Array.isArray(args)) return { name, args }
+    const parsed: unknown = JSON.parse(strictDecoder.decode(bytes.subarray(start + TEXT_AT, end)))
+    if (Array.isArray(parsed)) return parsed
   } catch (error) {
     if (isOutOfMemory(error)) throw error
   }
-  return null
+  return []
 }
 
 /** The time of a command; 0 if the replica did not know the agreed time. */

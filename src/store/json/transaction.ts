@@ -1,6 +1,6 @@
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { latin1 } from '../../core/base/bytes.ts'
-import { EpaxosError } from '../../core/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { AllowanceExceeded, meter } from '../base/meter.ts'
 import { runCommand } from '../commands/apply.ts'
 import { CONTAINERS, DEFINITIONS } from '../commands/command-table.ts'
@@ -14,6 +14,7 @@ import { ReplyReader } from '../encoding/reply-reader.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import { commandTime } from '../keyspace/due-keys.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
+import { givenArguments, type SentCall } from './call.ts'
 import { unknownTime } from './context.ts'
 import { appendEvent } from './feeds.ts'
 import {
@@ -28,6 +29,8 @@ import {
 } from './run.ts'
 import { charge, storedValue } from './stored.ts'
 import { jsonText, parseValue } from './text.ts'
+import { joinTimer } from './timer-commands.ts'
+import { callOfTimer, MAX_TIMER_BYTES, putTimer } from './timer-table.ts'
 import type { JsonUpdate, JsonView, Tx } from './types.ts'
 
 /** The cost of one call of a method, beyond that of its keys and bytes, in ns. */
@@ -45,6 +48,8 @@ export interface TransactionOptions {
   readonly clock: () => number
   /** Called before each access to a key that is not reserved. */
   readonly expire: (key: Uint8Array) => void
+  /** Returns the keys of the call of a timer, or throws. It runs code of the application. */
+  readonly keysOfTimer: (call: SentCall) => readonly Uint8Array[]
 }
 
 /** The store has failed in the middle of an access, as at a stack overflow. No result may hide that. */
@@ -139,6 +144,31 @@ export class Transaction implements Tx {
       this.#reach(key, true)
       charge(bytes.length)
       return appendEvent(this.#options.keyspace, key, bytes, this.#options.stampMs)
+    })
+  }
+
+  schedule(name: string, atMs: number, command: string, ...args: unknown[]): void {
+    const key = this.#key(name)
+    if (!(Number.isSafeInteger(atMs) && atMs > 0)) throw bad(`invalid atMs: must be a positive integer, got ${atMs}`)
+    const text = jsonText([atMs, String(command), givenArguments(args)], 'the timer')
+    const { length } = encoded(JSON.stringify(name) + text, 'the timer')
+    if (length > MAX_TIMER_BYTES)
+      throw new EpaxosError(ErrorCode.tooLarge, `the timer has ${length} bytes, the limit is ${MAX_TIMER_BYTES}`)
+    const keys = this.#options.keysOfTimer(callOfTimer(text) as SentCall)
+    this.#access(() => {
+      meter.spend(ACCESS_WORK * keys.length)
+      // So the timer stays within the shard and the roles for which this call was checked.
+      for (const other of keys) this.#check(other, false)
+      this.#check(key, true)
+      putTimer(this.#options.keyspace.timers as Keyspace, key, atMs, joinTimer(text, null))
+    })
+  }
+
+  cancel(name: string): boolean {
+    const key = this.#key(name)
+    return this.#access(() => {
+      this.#check(key, true)
+      return (this.#options.keyspace.timers as Keyspace).remove(key, 0, key.length)
     })
   }
 

@@ -58,6 +58,14 @@ export interface Tx<Data = AnyData> extends View<Data> {
    * Throws `wrong_type` if the key holds something else, and `clock` like `agreedTime`.
    */
   append<Key extends KeyOf<Data>>(key: Key, event: Data[Key] extends readonly (infer Event)[] ? Event : never): number
+  /**
+   * Sets a timer, in place of any other with that name. It calls a command that writes, exactly once, at or after
+   * `atMs`, in agreed ms since 1970. Its name and the keys of that call must be keys that this transaction can reach,
+   * but the name refers to no key. Name, command and arguments may have 4 KiB together, as JSON text.
+   */
+  schedule(name: string, atMs: number, command: string, ...args: unknown[]): void
+  /** Removes a timer, pending or failed. Returns whether it existed. */
+  cancel(name: string): boolean
 }
 
 /** A command that works on a transaction. The call resolves with the value that `update` returns. */

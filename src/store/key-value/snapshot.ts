@@ -1,5 +1,6 @@
 import type { IncrementalSnapshot } from '../../consensus/execution/machine.ts'
 import { ChunkReader } from '../../core/base/chunks.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
 import { readKeyspace, writeKeyspace } from '../keyspace/snapshot.ts'
 import type { ScriptTexts } from '../scripting/script-texts.ts'
 import type { StoreState } from './state.ts'
@@ -12,28 +13,38 @@ const MORE = new Uint8Array(4).fill(0xff)
 const HAS_RESERVED = 0xffff_fffe
 const RESERVED = Uint8Array.of(0xfe, 0xff, 0xff, 0xff)
 
-/** Writes a snapshot: the keys, the reserved keys, the users and the scripts. */
-export function* writeState({ keyspace, reserved, users, texts }: StoreState): Iterable<Uint8Array> {
-  yield* writeKeyspace(keyspace)
-  if (reserved.size > 0) yield* joined([RESERVED], writeKeyspace(reserved))
-  yield* users.snapshot()
-  yield* writeTexts(texts)
+/** Likewise for the timers, which follow the reserved keys. */
+const HAS_TIMERS = 0xffff_fffd
+const TIMERS = Uint8Array.of(0xfd, 0xff, 0xff, 0xff)
+
+/** The optional keyspaces that are not empty, each with its marker. */
+function othersOf({ reserved, timers }: StoreState): (readonly [marker: Uint8Array, keyspace: Keyspace])[] {
+  return [[RESERVED, reserved] as const, [TIMERS, timers] as const].filter(([, { size }]) => size > 0)
+}
+
+/** Writes a snapshot: the keys, the reserved keys, the timers, the users and the scripts. */
+export function* writeState(state: StoreState): Iterable<Uint8Array> {
+  yield* writeKeyspace(state.keyspace)
+  for (const [marker, keyspace] of othersOf(state)) yield* joined([marker], writeKeyspace(keyspace))
+  yield* state.users.snapshot()
+  yield* writeTexts(state.texts)
 }
 
 /** Like {@link writeState}, but the state may change while the chunks are read. */
-export function captureState({ keyspace, reserved, users, texts }: StoreState): IncrementalSnapshot {
+export function captureState(state: StoreState): IncrementalSnapshot {
+  const { keyspace, users, texts } = state
   const keys = keyspace.capture()
-  const reservedKeys = reserved.size === 0 ? null : reserved.capture()
-  if (reservedKeys === null && users.size === 0 && texts.size === 0) return keys
-  const reservedChunks = reservedKeys === null ? [] : joined([RESERVED], reservedKeys.chunks)
+  const others = othersOf(state).map(([marker, other]) => [marker, other.capture()] as const)
+  if (others.length === 0 && users.size === 0 && texts.size === 0) return keys
+  const otherChunks = others.flatMap(([marker, { chunks }]) => [[marker], chunks])
+  const captures = [keys, ...others.map(([, capture]) => capture)]
   return {
-    chunks: joined(keys.chunks, reservedChunks, users.snapshot(), writeTexts(texts)),
+    chunks: joined(keys.chunks, ...otherChunks, users.snapshot(), writeTexts(texts)),
     get waitingBytes() {
-      return keys.waitingBytes + (reservedKeys?.waitingBytes ?? 0)
+      return captures.reduce((sum, { waitingBytes }) => sum + waitingBytes, 0)
     },
     release: () => {
-      keys.release()
-      reservedKeys?.release()
+      for (const capture of captures) capture.release()
     },
   }
 }
@@ -43,9 +54,9 @@ function writeTexts(texts: ScriptTexts): Iterable<Uint8Array> {
   return texts.size === 0 ? [] : joined([MORE], texts.snapshot())
 }
 
-/** Reads a snapshot. The sections for reserved keys, users and scripts are absent if they are empty. */
+/** Reads a snapshot. The sections for reserved keys, timers, users and scripts are absent if they are empty. */
 export function* readState(
-  { keyspace, reserved, users, texts }: StoreState,
+  { keyspace, reserved, timers, users, texts }: StoreState,
   chunks: Iterable<Uint8Array>,
 ): Iterable<void> {
   const source = new ChunkReader(chunks)
@@ -53,6 +64,10 @@ export function* readState(
   let count = source.hasEnded ? 0 : source.u32()
   if (count === HAS_RESERVED) {
     yield* readKeyspace(reserved, source)
+    count = source.hasEnded ? 0 : source.u32()
+  }
+  if (count === HAS_TIMERS) {
+    yield* readKeyspace(timers, source)
     count = source.hasEnded ? 0 : source.u32()
   }
   if (count !== 0 && count !== HAS_MORE) {

@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { freeArrays } from '../base/free-arrays.ts'
 import { covers, hasSlot, slotsOfCluster, slotsText, storedSlotOf } from '../encoding/hash-slots.ts'
-import type { Keyspace } from '../keyspace/keyspace.ts'
+import { Keyspace } from '../keyspace/keyspace.ts'
 import { ScriptTexts } from '../scripting/script-texts.ts'
 import { Users } from '../users/users.ts'
 
@@ -10,20 +10,24 @@ export interface StoreState {
   readonly keyspace: Keyspace
   /** The keys of locks and elections: see encoding/reserved-keys.ts. */
   readonly reserved: Keyspace
+  /** See json/timer-table.ts. */
+  readonly timers: Keyspace
   readonly users: Users
   readonly texts: ScriptTexts
 }
 
 export function emptyState(makeKeyspace: () => Keyspace): StoreState {
-  const [keyspace, reserved] = [makeKeyspace(), makeKeyspace()]
+  const [keyspace, reserved, timers] = [makeKeyspace(), makeKeyspace(), new Keyspace()]
   keyspace.reserved = reserved
-  return { keyspace, reserved, users: new Users(), texts: new ScriptTexts() }
+  keyspace.timers = timers
+  return { keyspace, reserved, timers, users: new Users(), texts: new ScriptTexts() }
 }
 
 /** Moves the contents of `source` into `state`. */
 export function replaceState(state: StoreState, source: StoreState): void {
   state.keyspace.replaceWith(source.keyspace)
   state.reserved.replaceWith(source.reserved)
+  state.timers.replaceWith(source.timers)
   state.users.replace(source.users)
   state.texts.replaceWith(source.texts)
 }
@@ -32,8 +36,8 @@ export function replaceState(state: StoreState, source: StoreState): void {
  * Removes all keys, and returns the steps that free their memory. The users and the scripts are small, and stay until
  * they are replaced: servers read them at any time, and a port without users would be open to every client.
  */
-export function releaseKeys({ keyspace, reserved }: StoreState): Iterable<void> {
-  const parts = [keyspace.release(), reserved.release()]
+export function releaseKeys({ keyspace, reserved, timers }: StoreState): Iterable<void> {
+  const parts = [keyspace.release(), reserved.release(), timers.release()]
   function* steps() {
     for (const arrays of parts) yield* freeArrays(arrays)
   }
@@ -52,7 +56,7 @@ export function keepOwnKeys(state: StoreState, cluster: string, source: string):
   }
   if (covers(own, present)) return 0
   const before = state.keyspace.size
-  for (const keyspace of [state.keyspace, state.reserved]) {
+  for (const keyspace of [state.keyspace, state.reserved, state.timers]) {
     const { records } = keyspace
     // Removing a key moves no other record.
     for (const entry of keyspace.entries()) {
@@ -63,6 +67,6 @@ export function keepOwnKeys(state: StoreState, cluster: string, source: string):
   return before - state.keyspace.size
 }
 
-export function liveBytesOf({ keyspace, reserved, users, texts }: StoreState): number {
-  return keyspace.liveBytes + reserved.liveBytes + users.liveBytes + texts.liveBytes
+export function liveBytesOf({ keyspace, reserved, timers, users, texts }: StoreState): number {
+  return keyspace.liveBytes + reserved.liveBytes + timers.liveBytes + users.liveBytes + texts.liveBytes
 }

@@ -49,10 +49,12 @@ interface Range {
 export class KeyQueries implements Queries, Watchable {
   readonly #keyspace: Keyspace
   readonly #profiler: Profiler
+  readonly #timers: KeyQueries | null
 
   constructor(keyspace: Keyspace, profiler: Profiler = new Profiler()) {
     this.#keyspace = keyspace
     this.#profiler = profiler
+    this.#timers = keyspace.timers && new KeyQueries(keyspace.timers, profiler)
   }
 
   get changed(): ChangeListener | null {
@@ -69,6 +71,8 @@ export class KeyQueries implements Queries, Watchable {
   }
 
   prepare(bytes: Uint8Array, start: number, end: number): Iterable<unknown> | null {
+    if (bytes[start] === Query.timers && bytes[start + 1] === Query.page && this.#timers !== null)
+      return this.#timers.prepare(bytes, start + 1, end)
     check(bytes, start, end)
     if (bytes[start] !== Query.page) return null
     const prefixStart = start + PAGE_HEADER_BYTES
@@ -76,6 +80,7 @@ export class KeyQueries implements Queries, Watchable {
   }
 
   evaluate(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
+    if (bytes[start] === Query.timers) return this.#timers?.evaluate(bytes, start + 1, end, result)
     const keyspace = this.#keyspace
     const isProfiled = result.acceptsProfile && this.#profiler.now !== null
     if (isProfiled) this.#profiler.begin()

@@ -37,7 +37,8 @@ const REPEATS = 10
  * global `Date`; it cannot shift a clock that native code reads, such as that of a database.
  *
  * @param make returns a new machine in its initial state, which shares nothing with earlier ones; or is a factory
- * @param commands applied in order, to reach the states in which the checks run; 10 to 30 are typical
+ * @param commands applied in order, to reach the states in which the checks run; 10 to 30 are typical. The first
+ *   ten timers that they leave fire after them, and count as further commands
  * @throws MachineCheckError `broken_rule`, which names the rule and the commands
  * @throws EpaxosError `configuration` for an invalid machine or option; `bad_command` if the machine rejects a command
  */

@@ -1,6 +1,6 @@
 /** Turns the commands that a test lists into what a replica would propose: bytes with a footprint and a time. */
 
-import type { StateMachine } from '../../consensus/execution/machine.ts'
+import type { DueTimer, StateMachine } from '../../consensus/execution/machine.ts'
 import { isBytes } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { EVERYTHING, type Footprint, FootprintBuilder } from '../../core/engine/footprint.ts'
@@ -26,6 +26,21 @@ export interface Command {
 
 /** The agreed time of the first command, 2030-01-01; each later command is a second later. */
 const FIRST_TIME_MS = 1_893_456_000_000
+
+/**
+ * Returns the command that fires the earliest timer of a machine, as the next of these commands; null if there is none.
+ * A timer that has failed stays pending here, so it is left out.
+ */
+export function nextTimer(machine: StateMachine, earlier: readonly Command[]): Command | null {
+  const isNew = ({ fire }: DueTimer) => !earlier.some(({ sent }) => Buffer.compare(sent, fire) === 0)
+  const [timer] = [...(machine.keyspace?.timers?.due(Number.POSITIVE_INFINITY, '', () => true) ?? [])]
+    .filter((one): one is DueTimer => one?.refusal === null && isNew(one))
+    .sort((a, b) => a.atMs - b.atMs)
+  if (timer === undefined) return null
+  const [index, sent, label] = [earlier.length, timer.fire, `the timer ${JSON.stringify(timer.name)}`]
+  const bytes = stamped(machine, sent, index, label, timer.atMs)
+  return { index, label, sent, bytes, footprint: footprintOf(machine, alone(sent)), isRead: false }
+}
 
 /** Throws an `EpaxosError` with code `bad_command` if the command is malformed, or the machine rejects it. */
 export function prepare(machine: StateMachine, given: unknown, index: number): Command {
@@ -53,9 +68,9 @@ function encode(given: unknown, index: number): { sent: Uint8Array; text: string
   throw new EpaxosError(ErrorCode.badCommand, why)
 }
 
-function stamped({ timestamps }: StateMachine, sent: Uint8Array, index: number, label: string): Uint8Array {
+function stamped({ timestamps }: StateMachine, sent: Uint8Array, index: number, label: string, minMs = 0): Uint8Array {
   const [bytes, start, end] = embedded(sent)
-  const now = () => FIRST_TIME_MS + 1000 * index
+  const now = () => Math.max(FIRST_TIME_MS + 1000 * index, minMs)
   blaming('range', [index], `stamp of ${label}`, () => timestamps?.stamp(bytes, start, end, now))
   const command = bytes.slice(start, end)
   if (new Uint8Array(bytes.fill(PADDING, start, end).buffer).every((byte) => byte === PADDING)) return command

@@ -1,8 +1,11 @@
-import { type Command, prepare } from './commands.ts'
+import { type Command, nextTimer, prepare } from './commands.ts'
 import { type Result, resultDifference, type State, type Subject, stateDifference } from './subject.ts'
 import { MachineCheckError, type MachineRule } from './violation.ts'
 
-/** One plain run of the commands, in their order, with which every other run is compared. */
+/** A timer may set another one, so only this many fire. */
+const MAX_TIMERS = 10
+
+/** One plain run of the commands, in their order, and then of their timers, with which every other run is compared. */
 export class Reference {
   readonly commands: readonly Command[]
   readonly #results: Result[] = []
@@ -14,12 +17,16 @@ export class Reference {
   constructor(make: () => Subject, given: readonly unknown[], equal: (a: Uint8Array, b: Uint8Array) => boolean) {
     this.#make = make
     this.#equal = equal
-    this.commands = this.withMachine(({ machine }) => Array.from(given, (one, index) => prepare(machine, one, index)))
+    const commands = this.withMachine(({ machine }) => Array.from(given, (one, index) => prepare(machine, one, index)))
+    this.commands = commands
     this.states = this.withMachine((subject) => {
       const states = [subject.state()]
-      for (const command of this.commands) {
+      for (const command of commands) {
         this.#results.push(subject.apply(command))
         states.push(subject.state())
+        const mayFire = command === commands.at(-1) && commands.length < given.length + MAX_TIMERS
+        const timer = mayFire ? nextTimer(subject.machine, commands) : null
+        if (timer !== null) commands.push(timer)
       }
       return states
     })

@@ -1,9 +1,13 @@
-/** Validates the instances that an offline backup skips (`BackUpSurvivorOptions.skip`). */
+/** The instances that an offline backup skips (`BackUpSurvivorOptions.skip`). */
 
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { decodeRecords } from '../../../core/codec/core.ts'
 import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { Membership } from '../../../core/protocol/membership.ts'
+import type { Batch } from '../../../core/protocol/messages.ts'
+import { GroupReader } from '../../execution/group-reader.ts'
+import { encodeGroup, GroupKind } from '../../execution/groups.ts'
+import type { StateMachine } from '../../execution/machine.ts'
 import { AttemptsFile } from '../../storage/attempts-file.ts'
 import type { Journal } from '../../storage/journal.ts'
 
@@ -51,6 +55,25 @@ export function assertSkippable(skip: ReadonlySet<string>, state: BeforeReplay):
       throw cannotSkip(name, `${directory} has no record of it in epoch ${members.epoch}`)
     }
   }
+}
+
+/** What executes in place of a skipped batch: its timers are marked as failed, or they would fire again. */
+export function inPlaceOf({ footprint, commands }: Batch, { keyspace }: StateMachine): Batch | null {
+  const marks: Uint8Array[] = []
+  const group = new GroupReader()
+  for (let at = 0; at < commands.length; at = group.end) {
+    try {
+      group.open(commands, at)
+    } catch {
+      // No replica executes a malformed batch.
+      return null
+    }
+    while (group.kind === GroupKind.commands && group.next()) {
+      const mark = keyspace?.timers?.skipped(commands, group.commandStart, group.commandEnd)
+      if (mark) marks.push(encodeGroup([mark]))
+    }
+  }
+  return marks.length === 0 ? null : { footprint, commands: new Uint8Array(Buffer.concat(marks)) }
 }
 
 function cannotSkip(name: string, why: string): EpaxosError {

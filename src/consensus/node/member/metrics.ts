@@ -22,6 +22,7 @@ export function metricsOf(member: Member): MemberMetrics {
   const { sessions, numbers: sessionRequests, bytes: sessionBytes, tombstones } = executor.sessions.kept
   const calls = options.machine.keyspace?.callCounts
   const { members } = identity.members
+  const timers = options.machine.keyspace?.timers
   const up = members.map(({ id }, row) => [id, Number(core.peers.alive(row))] as const)
   // The core keeps its last measurement of a peer that is down.
   const trips = members.map(
@@ -53,6 +54,8 @@ export function metricsOf(member: Member): MemberMetrics {
     cycles,
     voidBatches,
     undeclaredScripts: halted,
+    pendingTimers: timers?.pending ?? 0,
+    failedTimers: timers?.failed ?? 0,
     exceeded: { ...maxAllowances.exceeded },
     callsDone: Object.fromEntries(calls?.done ?? []),
     callsFailed: Object.fromEntries(calls?.failed ?? []),

@@ -1,6 +1,4 @@
 import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
-import type { CoreStatus } from '../../../../core/protocol/handle.ts'
-import type { Clock } from '../../../base/clock.ts'
 import type { ExpiryCheck } from '../../../execution/allowance.ts'
 import { seesDue } from '../../../execution/expiry-check.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
@@ -12,9 +10,7 @@ import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { type ReadGroup, repeatInLog } from '../reads/read-groups.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
-
-/** If a member expires nothing for this long although keys are due, the next member takes over its share. */
-export const GRACE_MS = 500
+import { DueShares, type DueSharesOptions } from './due-shares.ts'
 
 /** The number of commands per round. Clients briefly wait for a round. */
 const ROUND = 200
@@ -66,12 +62,9 @@ export interface KnownTime {
   readonly atMs: number
 }
 
-export interface ExpiriesOptions extends Pick<PartOptions, 'notReady' | 'arm' | 'requestTimeoutMs'> {
+export interface ExpiriesOptions extends DueSharesOptions, Pick<PartOptions, 'notReady' | 'arm' | 'requestTimeoutMs'> {
   readonly machine: Pick<StateMachine, 'timestamps'>
   readonly time: Pick<AgreedTime, 'now' | 'passed'>
-  readonly clock: Pick<Clock, 'now'>
-  readonly core: Pick<CoreStatus, 'id'> & { readonly peers: Pick<CoreStatus['peers'], 'alive' | 'farthestMs'> }
-  readonly members: number
   readonly proposals: Pick<Proposals, 'submit'>
 }
 
@@ -91,18 +84,15 @@ export class Expiries implements TurnPart {
   #beforeMs: number | null = null
   /** The earliest time of the next check. */
   #nextCheckMs = 0
-  /** Whether anything was due at the last check. */
-  #isDue = false
   /** The rest of the current iteration; null between two iterations. */
   #walk: Iterator<Uint8Array | null> | null = null
   /** Whether a round is in flight. */
   #isRunning = false
-  /** When an expiry that each member proposed last executed here, by row. */
-  readonly #endedMs: number[]
+  readonly #shares: DueShares
 
   constructor(options: ExpiriesOptions) {
     this.#options = options
-    this.#endedMs = Array.from({ length: options.members }, () => 0)
+    this.#shares = new DueShares(options)
   }
 
   get #expiries(): MachineExpiries {
@@ -124,12 +114,10 @@ export class Expiries implements TurnPart {
     if (expiries.checks) expiries.checks.times.localMs = passedMs
     if (this.#isRunning || nowMs < this.#nextCheckMs) return
     const isDue = expiries.nextMs <= passedMs
-    // Nothing was due until now, so the grace period of each member starts here.
-    if (isDue && !this.#isDue) this.#endedMs.fill(nowMs)
-    this.#isDue = isDue
+    this.#shares.check(isDue, nowMs)
     if (!isDue || notReady() !== null) return
     this.#walk ??= expiries
-      .due(passedMs, (hash, expiresAt) => this.#isMine(hash, passedMs - expiresAt))
+      .due(passedMs, (hash, expiresAt) => this.#shares.isMine(hash, passedMs - expiresAt))
       [Symbol.iterator]()
     const commands = this.#next(this.#walk)
     if (commands.length > 0) this.#propose(commands, nowMs)
@@ -170,25 +158,13 @@ export class Expiries implements TurnPart {
     }
   }
 
-  /** Whether this member is the first one, starting at the owner of the hash, that is up and expiring its share. */
-  #isMine(hash: number, lateMs: number): boolean {
-    const { core, members, clock } = this.#options
-    for (let i = 0; ; i++) {
-      const row = (hash + i) % members
-      if (row === core.id) return true
-      if (!core.peers.alive(row)) continue
-      const silentMs = clock.now() - (this.#endedMs[row] as number)
-      if (Math.min(lateMs, silentMs) < (i + 1) * GRACE_MS) return false
-    }
-  }
-
   /** Called before a batch of the member in `row` executes. */
   executes(row: number, commands: Uint8Array): void {
-    if (!this.#isDue || commands.length === 0) return
+    if (!this.#shares.isDue || commands.length === 0) return
     const group = this.#group
     group.reopen(commands, 0)
     if (!group.next() || !this.#expiries.isExpireCommand(commands, group.commandStart)) return
-    this.#endedMs[row] = this.#options.clock.now()
+    this.#shares.executes(row)
   }
 
   /**

@@ -110,7 +110,8 @@ export class Proposals implements TurnPart {
    *
    * @param deadlineMs when the outcome is reported as unknown; by default after the request timeout
    * @param origin `due`: the group contains expiries, and comes from no client. `carried`: the previous epoch has
-   * stamped it, and it keeps that time, because this epoch may not know the agreed time yet
+   * stamped it, and it keeps that time, because this epoch may not know the agreed time yet. `timers`: it is like that
+   * of a client, but has a batch of its own
    */
   submit(
     group: Uint8Array,
@@ -118,12 +119,13 @@ export class Proposals implements TurnPart {
     respond: Respond,
     requester = ANY_REQUESTER,
     deadlineMs = nowMs + this.#options.requestTimeoutMs,
-    origin: 'client' | 'due' | 'carried' = 'client',
+    origin: 'client' | 'due' | 'carried' | 'timers' = 'client',
   ): void {
     const isDue = origin === 'due'
     if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(BUSY.code, BUSY.message)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
-    const hasOwnBatch = isDue || (group.length > OWN_BATCH_BYTES && this.#options.forwarding.steering.peers.floorMs > 0)
+    const isLarge = group.length > OWN_BATCH_BYTES && this.#options.forwarding.steering.peers.floorMs > 0
+    const hasOwnBatch = isDue || origin === 'timers' || isLarge
     if (hasOwnBatch) this.#queue.close()
     const prepared = this.#queue.prepare(group, nowMs, origin === 'carried')
     const key = keyOf(prepared)

@@ -1,0 +1,60 @@
+// The timers of a store are a keyspace of their own (`Keyspace.timers`), which no command on keys can reach. The name
+// of a timer counts as a key in footprints, roles and shards. A pending timer has its time as its expiry time, so the
+// keyspace orders them; a failed one has none. timer-commands.ts describes the values.
+
+import { isOutOfMemory } from '../../core/base/errors.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
+import { stringOf } from '../keyspace/paged-string.ts'
+import type { SentCall } from './call.ts'
+import { charge } from './stored.ts'
+import { joinTimer, splitTimer, type TimerCommand } from './timer-commands.ts'
+
+/** The limit on the name, the command and the arguments of a timer together, as JSON text. */
+export const MAX_TIMER_BYTES = 4096
+
+/** A longer reason of a failure is cut, in UTF-16 code units. */
+const MAX_REASON_LENGTH = 256
+
+const encoder = new TextEncoder()
+
+/** Stores a timer, in place of any other with that name. `atMs` is 0 for one that has failed. */
+export function putTimer(timers: Keyspace, name: Uint8Array, atMs: number, value: string): void {
+  const bytes = encoder.encode(value)
+  charge(bytes.length)
+  timers.put(name, 0, name.length, bytes, 0, bytes.length, atMs)
+}
+
+/** Parses the JSON text of a timer; null if it is malformed, which that of a stored timer is not. */
+export function callOfTimer(text: string): SentCall | null {
+  try {
+    const [, name, args] = JSON.parse(text)
+    if (typeof name === 'string' && Array.isArray(args)) return { name, args }
+  } catch (error) {
+    if (isOutOfMemory(error)) throw error
+  }
+  return null
+}
+
+/**
+ * Applies a command to the table, and returns whether it had an effect. `fire` only removes the timer. Any number of
+ * members may propose it: all but the first find the timer gone.
+ *
+ * @param stampMs the time of the command; 0 for none
+ */
+export function changeTimer(timers: Keyspace, name: Uint8Array, command: TimerCommand, stampMs: number): boolean {
+  const { action, reason } = command
+  const entry = timers.find(name, 0, name.length)
+  if (entry < 0) return false
+  if (action === 'delete') return timers.remove(name, 0, name.length)
+  const value = stringOf(timers, entry).subarray()
+  charge(value.length)
+  const [text, error] = splitTimer(value)
+  if (action === 'retry') {
+    if (error !== null) putTimer(timers, name, JSON.parse(text)[0], joinTimer(text, null))
+    return error !== null
+  }
+  if (error !== null || text !== command.text || stampMs < timers.records.expiresAt(entry)) return false
+  if (action === 'fire') timers.remove(name, 0, name.length)
+  else putTimer(timers, name, 0, joinTimer(text, reason.slice(0, MAX_REASON_LENGTH)))
+  return true
+}
