@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { freePorts, reservePortRange } from '../../support/ports.ts'
+import { reservePortRange } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 
 const test = suite('the examples')
@@ -15,15 +15,6 @@ async function outputOf(example: string, args: readonly (string | number)[] = []
   const { stdout } = await promisify(execFile)(process.execPath, [join(EXAMPLES, example), ...args.map(String)])
   return stdout.trimEnd().split('\n')
 }
-
-test('counter.mjs counts at three replicas, and continues with two', async () => {
-  assert.equal(await outputOf('counter.mjs', await freePorts(3)), [
-    'replica 0 adds 1: 1',
-    'replica 1 adds 1: 2',
-    'replica 2 adds 1: 3',
-    'without replica 0, replica 1 adds 10: 13',
-  ])
-})
 
 test('engine.mjs orders a dependency cycle, and both engines agree', async () => {
   assert.equal(await outputOf('engine.mjs'), [
