@@ -196,7 +196,9 @@ test('keeps its total, fires each timer once, and delivers each event once or fa
     const random = new Random(freshSeed())
     const opened: Client[] = []
     const connectAll = async () => {
-      const clients = await Promise.all(IDS.map((id) => connect([...ledger.urls.slice(id), ...ledger.urls.slice(0, id)])))
+      const clients = await Promise.all(
+        IDS.map((id) => connect([...ledger.urls.slice(id), ...ledger.urls.slice(0, id)])),
+      )
       opened.push(...clients)
       return clients as [Client, Client, Client]
     }
