@@ -39,7 +39,8 @@ test('compile as TypeScript in strict mode', () => {
   try {
     mkdirSync(join(folder, 'node_modules'))
     symlinkSync(ROOT, join(folder, 'node_modules/epaxos'))
-    symlinkSync(join(ROOT, 'node_modules/@types'), join(folder, 'node_modules/@types'))
+    for (const scope of ['@types', '@opentelemetry'])
+      symlinkSync(join(ROOT, 'node_modules', scope), join(folder, 'node_modules', scope))
     for (const { page, name, text } of programs) {
       // The programs of a page keep their names, because they may import each other.
       const file = join(folder, page, name.replace(/\.\w+$/, '.mts'))
