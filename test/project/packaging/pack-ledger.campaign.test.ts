@@ -167,7 +167,7 @@ async function audit(ledger: Ledger, db: Client, file: string, acknowledged: Rea
   )
   assert.is(await totalOf(db), ACCOUNTS.length * OPENING)
   // A timer that fired twice, or after its hold was captured, would have thrown, and be kept.
-  assert.equal((await db.timers()).timers, [])
+  assert.equal(await Array.fromAsync(db.timers()), [])
   for (const account of ACCOUNTS) {
     const pages = await Array.fromAsync(db.keyPages({ prefix: `statement/{${account}}/`, reverse: true, limit: 100 }))
     const own = entries.filter(({ event }) => event.account === account || event.to === account)
