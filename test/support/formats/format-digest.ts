@@ -83,7 +83,7 @@ function write(path: string, pins: readonly Pin[]): void {
   writeFileSync(path, `${JSON.stringify(texts, null, 2)}\n`)
 }
 
-function digested([name, samples]: Entry): Pin {
+export function digested([name, samples]: Entry): Pin {
   return [name, () => digestOf(samples())]
 }
 

@@ -45,10 +45,10 @@ export class ObservedStore {
   readonly #result: ResultBuffer
   #nowMs = 1_700_000_000_000
 
-  constructor(parts: Parts, version: ClusterVersion) {
+  constructor(parts: Parts, version: ClusterVersion, commands = JSON_COMMANDS) {
     this.#parts = parts
     this.#result = new parts.ResultBuffer()
-    this.store = new parts.KeyValueStore({ commands: JSON_COMMANDS }, () => 0.5)
+    this.store = new parts.KeyValueStore({ commands }, () => 0.5)
     this.store.versioning.useVersion(version)
     // The clock advances with each stamp, so the only member of a cluster would stamp no microseconds.
     ;(this.store as StateMachine).keyspace?.setPosition?.(1, 3)

@@ -204,7 +204,7 @@ export function withApplications(options: Options): Options {
     if (strings === undefined || strings.absence !== undefined) return options
     const applications = {
       ...drawApplications(random),
-      scenarios: ['streams', 'writes', 'transactions'] as const,
+      scenarios: ['streams', 'writes', 'transactions', 'timers'] as const,
     }
     return mostlyAvailable({ ...json, machine: 'json', applications }, random)
   }

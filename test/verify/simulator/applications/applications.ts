@@ -16,12 +16,13 @@ import { Failure, RedisClient, type RedisCommand, type Reply } from './redis-cli
 import { APP, type Inspector, type Scenario } from './scenario.ts'
 import { Servers } from './servers.ts'
 import { countProposals, countRepeatedReads, countResponses } from './stream-events.ts'
+import { Timers } from './timers.ts'
 import { Transactions } from './transactions.ts'
 import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
 
 export type ScenarioName =
-  'streams' | 'writes' | 'reads' | 'atomic' | 'transactions' | 'queues' | 'leases' | 'local' | 'messages'
+  'streams' | 'writes' | 'reads' | 'atomic' | 'transactions' | 'queues' | 'leases' | 'local' | 'messages' | 'timers'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
@@ -73,6 +74,7 @@ export class Applications {
       leases: new Leases(),
       local,
       messages: new Messages(world),
+      timers: new Timers(world),
     }
     this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
     // Both the servers and the library continue in microtasks.

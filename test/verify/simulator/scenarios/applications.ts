@@ -73,9 +73,42 @@ export function publishing(seed: number): Options {
   return { ...options, seed }
 }
 
+/** The isolated member misses a change of epoch, so it installs a checkpoint that has pending and failed timers. */
+export const TIMERS: Scenario = {
+  name: 'timers fire through a crash, a change of epoch, an install, clock jumps and a blackout',
+  options: running(
+    { scenarios: ['timers'], redis: 0, library: 4, thinkMs: 60 },
+    {
+      machine: 'json',
+      durationMs: 5000,
+      changes: {},
+      network: { jitterMs: 5 },
+      faults: [
+        { atMs: 900, kind: 'crashSending', replica: 1, messageType: 'commit', afterMs: 0, forMs: 100 },
+        { atMs: 1300, kind: 'wrongClock', replica: 0, offMs: 3_600_000, forMs: 400 },
+        { atMs: 2000, kind: 'partition', side: [2], how: 'closed', forMs: 1200 },
+        { atMs: 2300, kind: 'endWrites', forMs: 100 },
+        { atMs: 3700, kind: 'jump', replica: 1, byMs: 5000 },
+        { atMs: 4000, kind: 'wrongClock', replica: 2, offMs: -3_600_000, forMs: 400 },
+        { atMs: 4600, kind: 'blackout', forMs: 200 },
+      ],
+    },
+  ),
+  reaches: [
+    'timers fired',
+    'timers cancelled',
+    'timers failed',
+    'views of timers',
+    'epochs closed by the own checkpoint',
+    "epochs entered by a peer's checkpoint",
+    ...injected('wrongClock', 'jump', 'blackout'),
+  ],
+}
+
 /** Applications on the Redis port and the client library. */
 export const APPLICATIONS: readonly Scenario[] = [
   ATOMIC_READS,
+  TIMERS,
   {
     name: 'applications write while connections break, and replicas start and are cut off',
     options: running(

@@ -3,6 +3,7 @@ import { jsonCall } from '../../../../src/store/json/call.ts'
 import { agreedTime } from '../../../../src/store/json/context.ts'
 import { Random } from '../../../support/random.ts'
 import type { KeyOptions } from '../options.ts'
+import { TIMER_COMMANDS } from './timer-commands.ts'
 import type { Workload } from './workload.ts'
 import { type ListInput, listWorkload } from './workload-list.ts'
 
@@ -10,6 +11,7 @@ const oneKey = (key: string) => [key]
 
 /** `append` and `list` are for the clients with a model, the others for the applications. */
 const STORE = jsonMachine({
+  ...TIMER_COMMANDS,
   append: {
     keys: oneKey,
     run: ([list = []]: string[][], _key: string, value: string) => ({
