@@ -61,14 +61,14 @@ interface Cluster extends AsyncDisposable {
 
 /** @param folder holds the data directories; null for a cluster in memory */
 async function startCluster(build: string, hasTransactions: boolean, folder: string | null): Promise<Cluster> {
-  const [program, ...args] = await programLine(join(ROOT, 'bench/embedded/transactions-replica.ts'))
+  const args = await programLine(join(ROOT, 'bench/embedded/transactions-replica.ts'))
   const ports = await freePorts(9)
   const peers = ports.slice(0, 3).map((port) => `127.0.0.1:${port}`)
   const children = peers.map((_, id) => {
     const [clientPort, redisPort] = [ports[3 + id] as number, ports[6 + id] as number]
     const [entry, data] = [join(build, 'dist/index.js'), folder && join(folder, `${id}`)]
     const settings: ReplicaSettings = { entry, hasTransactions, id, peers, data, clientPort, redisPort }
-    return spawn(program as string, [...args, JSON.stringify(settings)], { stdio: ['ignore', 1, 2, 'ipc'] })
+    return spawn(process.execPath, [...args, JSON.stringify(settings)], { stdio: ['ignore', 1, 2, 'ipc'] })
   })
   await Promise.all(children.map((child) => once(child, 'message')))
   const urls = ports.slice(3, 6).map((port) => `ws://127.0.0.1:${port}`)
@@ -155,7 +155,7 @@ async function compare(sender: Case[1], [build, otherSender]: Case): Promise<rea
   for (let i = 0; i < WARM_ROUNDS + ROUNDS; i++)
     rounds.push([await cpuMicrosOf(own, send), await cpuMicrosOf(other, sendOther)])
   const counted = rounds.slice(WARM_ROUNDS)
-  return [median(counted.map(([micros]) => micros)), median(counted.map(([, micros]) => micros))]
+  return [0, 1].map((at) => median(counted.map((round) => round[at] as number))) as [number, number]
 }
 
 /** Writes through all replicas until a promise settles, and returns the p99 in ms. */
@@ -200,7 +200,7 @@ async function measureTimers(folder: string) {
 function olderBuild(): string {
   const program = process.env.BENCH_PROGRAM
   if (program !== undefined) return join(program, '../../..')
-  return IS_JUDGED ? buildOf(RELEASE_COMMITS[16] as string).folder : WORKING_TREE.folder
+  return IS_JUDGED ? buildOf(RELEASE_COMMITS['0.6.0'] as string).folder : WORKING_TREE.folder
 }
 
 const plain = await compare((one) => calling(one, 'update'), [olderBuild(), (one) => calling(one, 'run')])

@@ -129,6 +129,16 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: '{ increment: keys.token }',
     to: '{ increment: keys.token, by: 0 }',
   }),
+  mutant('application: a timer stays after it has fired', 'timers', {
+    file: 'store/json/timer-table.ts',
+    from: "if (action === 'fire') timers.remove(name, 0, name.length)",
+    to: "if (action === 'fire') timers.find(name, 0, name.length)",
+  }),
+  mutant('application: a restore keeps the timers that the replica had', 'timers', {
+    file: 'store/key-value/state.ts',
+    from: '  state.timers.replaceWith(source.timers)\n',
+    to: '',
+  }),
   mutant('application: a jsonMachine stores only the first change of a call', 'json', {
     file: 'store/json/json-calls.ts',
     from: 'of effects.changes) store(',
