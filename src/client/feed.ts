@@ -1,3 +1,4 @@
+import { RETRY_ELSEWHERE } from '../consensus/codec/client-messages.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { closingOnReturn, type Watch } from '../consensus/execution/watch.ts'
 import { equalBytes } from '../core/base/bytes.ts'
@@ -22,15 +23,8 @@ type Link<Event> = readonly [entry: FeedEntry<Event>, previous: string]
 const BEGINNING = '0-0'
 const MAX_PAGE_EVENTS = 256
 
-/** The errors of a read that a follower outlasts, and those with which it ends like a watch. */
-const TRANSIENT: readonly ErrorCode[] = [
-  ErrorCode.timeout,
-  ErrorCode.notReady,
-  ErrorCode.busy,
-  ErrorCode.clock,
-  ErrorCode.diskFull,
-]
-const ENDING: readonly ErrorCode[] = [ErrorCode.closed, ErrorCode.aborted]
+/** After these errors of a read, a follower waits for its watch. That ends if the client is closed or aborted. */
+const TRANSIENT: readonly ErrorCode[] = [...RETRY_ELSEWHERE, ErrorCode.timeout, ErrorCode.busy, ErrorCode.aborted]
 
 /**
  * The events that JSON commands have appended to a key with `tx.append`. The methods reject like those of the client,
@@ -112,7 +106,6 @@ export class Feed<Event = unknown> extends Collection {
           limit = Math.min(2 * limit, MAX_PAGE_EVENTS)
         } catch (error) {
           const { code } = error as CommandError
-          if (ENDING.includes(code)) return
           if (TRANSIENT.includes(code)) break
           if (code !== ErrorCode.tooLarge || limit === 1) throw error
           limit = Math.ceil(limit / 8)

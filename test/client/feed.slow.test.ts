@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Client, connect, type Feed, type FeedEntry, jsonMachine } from '../../src/index.ts'
+import { type Client, CommandError, connect, type Feed, type FeedEntry, jsonMachine } from '../../src/index.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { testCluster } from '../../src/testing/index.ts'
 import { STEP_COMMANDS, type Step } from '../store/transaction-steps.ts'
@@ -120,6 +120,23 @@ test('a gap is an error at the start, in the middle and at the end, and the numb
   const waiting = next(feed, fifth as string)
   assert.equal(await run(db, ...appends(6)), [6])
   assert.is((await waiting).value?.event, 6)
+})
+
+test('a follower repeats a refused read without a further event, and ends when its client closes', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1 })
+  const db = await connect(cluster.replica(0))
+  await run(db, ...appends(1))
+  for (const code of ['closed', 'timeout', 'busy'] as const) {
+    const feed = db.feed('f')
+    feed.end = () => {
+      Reflect.deleteProperty(feed, 'end')
+      return Promise.reject(new CommandError(code, 'refused', 'the replica has refused the read'))
+    }
+    assert.is((await next(feed, null)).value?.event, 1)
+  }
+  const feed = db.feed('f')
+  feed.end = () => db.close().then(() => db.feed('f').end())
+  assert.is((await next(feed, null)).done, true)
 })
 
 test('bad input, other types and failed calls', async () => {

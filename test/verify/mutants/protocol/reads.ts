@@ -282,6 +282,24 @@ export const READ_MUTANTS: readonly Mutant[] = [
     detector: { by: 'simulator' },
   },
   {
+    name: 'a min read of several keys is served from the current state',
+    patches: [
+      {
+        file: NODE_READS,
+        from: 'group.mayLag = upTo !== null\n',
+        to: 'if ((group.mayLag = upTo !== null) && group.isMultiKey) upTo = executed.vector\n',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/node/library/local-calls.slow.test.ts' },
+  },
+  {
+    name: 'a feed continues from a position of another history',
+    patches: [
+      { file: 'client/feed.ts', from: 'previous !== (page.at(-1)?.position ?? position)', to: 'entry.seq !== next + page.length' },
+    ],
+    detector: { by: 'test', file: 'client/feed.slow.test.ts' },
+  },
+  {
     name: 'a token leaves out what has executed after a gap',
     patches: [
       {
