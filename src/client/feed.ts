@@ -18,7 +18,7 @@ export interface FeedEntry<Event = unknown> {
 }
 
 /** An entry, and the position of the one before it. */
-type Link<Event> = readonly [entry: FeedEntry<Event>, previous: string]
+type Chained<Event> = readonly [entry: FeedEntry<Event>, previous: string]
 
 const BEGINNING = '0-0'
 const MAX_PAGE_EVENTS = 256
@@ -124,20 +124,20 @@ export class Feed<Event = unknown> extends Collection {
   async #after(position: string, end: string, limit: number): Promise<FeedEntry<Event>[]> {
     if (position === end) return []
     const next = seqOf(position) + 1
-    const links = next > seqOf(end) ? null : await this.#range('xrange', `${next}`, '+', limit)
+    const found = next > seqOf(end) ? null : await this.#range('xrange', `${next}`, '+', limit)
     const page: FeedEntry<Event>[] = []
-    for (const [entry, previous] of links ?? []) {
+    for (const [entry, previous] of found ?? []) {
       if (previous !== (page.at(-1)?.position ?? position)) break
       page.push(entry)
     }
     if (page.length > 0) return page
-    if (links !== null && links[0]?.[0].seq !== next)
+    if (found !== null && found[0]?.[0].seq !== next)
       throw new CommandError(ErrorCode.feedTrimmed, 'refused', `event ${next} of the feed was trimmed or deleted`)
     const why = `the feed no longer has the history up to ${position}: it was deleted, or restored from a backup`
     throw new CommandError(ErrorCode.feedReplaced, 'refused', why)
   }
 
-  async #range(name: string, from: string, to: string, limit: number): Promise<Link<Event>[]> {
+  async #range(name: string, from: string, to: string, limit: number): Promise<Chained<Event>[]> {
     const found = (await this.read(name, from, to, 'COUNT', limit)) as unknown as readonly [string, string[]][]
     return found.map(([position, [jsonField, json, afterField, after]]) => {
       if (jsonField !== 'json' || afterField !== 'after')

@@ -295,7 +295,11 @@ export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a feed continues from a position of another history',
     patches: [
-      { file: 'client/feed.ts', from: 'previous !== (page.at(-1)?.position ?? position)', to: 'entry.seq !== next + page.length' },
+      {
+        file: 'client/feed.ts',
+        from: 'previous !== (page.at(-1)?.position ?? position)',
+        to: 'entry.seq !== next + page.length',
+      },
     ],
     detector: { by: 'test', file: 'client/feed.slow.test.ts' },
   },
