@@ -8,11 +8,15 @@ export {
   type ConnectOptions,
   connect,
   type ElectOptions,
+  type Feed,
+  type FeedEntry,
   type InProcessOptions,
   type Leader,
   type Leadership,
   type Lease,
+  type LocalCallOptions,
   type LockOptions,
+  type Timer,
 } from './client/index.ts'
 export * from './consensus/index.ts'
 export { CallError } from './core/base/errors.ts'
@@ -42,5 +46,6 @@ export {
   transactionCommand,
 } from './store/encoding/commands.ts'
 export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-commands.ts'
+export type { CommandEvent } from './store/json/call-observer.ts'
 export { agreedTime, machineVersion } from './store/json/context.ts'
-export type { JsonCommands, JsonRead, JsonWrite } from './store/json/types.ts'
+export type { JsonCommands, JsonRead, JsonUpdate, JsonView, JsonWrite, Tx, View } from './store/json/types.ts'

@@ -13,6 +13,10 @@ const COMMITS = 'Instances committed by this replica, by path: fast (one round t
 
 const RESPONSES = 'Responses to command groups, by outcome: done, refused (not applied) or unknown (possibly applied).'
 
+const CALLS =
+  'Executions of JSON commands that this replica took, by outcome: done, failed (the function threw) or exceeded ' +
+  '(the attempt reached a limit, and was repeated or refused).'
+
 const READ_WAITS = 'Keys of quorum and token reads that waited for an instance to execute, or for its payload.'
 
 /**
@@ -130,6 +134,9 @@ export const METRICS = {
     'Commands from clients of this replica that were refused for their work, memory, reply or growth.',
     { by: 'resource' },
   ),
+  callsDone: counter('epaxos_calls_total', CALLS, { labels: { outcome: 'done' }, by: 'command' }),
+  callsFailed: counter('epaxos_calls_total', CALLS, { labels: { outcome: 'failed' }, by: 'command' }),
+  callsExceeded: counter('epaxos_calls_total', CALLS, { labels: { outcome: 'exceeded' }, by: 'command' }),
   sessions: gauge('epaxos_sessions', 'Open sessions.'),
   sessionRequests: gauge('epaxos_session_requests', 'Request numbers that sessions retain for deduplication.'),
   sessionBytes: gauge('epaxos_session_result_bytes', 'Accounted size of the results that sessions retain for retries.'),
@@ -193,6 +200,8 @@ export const METRICS = {
   freeBytes: gauge('epaxos_disk_free_bytes', 'Free disk space at the latest check.'),
   nearlyFull: gauge('epaxos_disk_nearly_full', 'Whether writes are refused because the disk is nearly full (1 or 0).'),
   full: gauge('epaxos_disk_full', 'Whether the replica has stopped participating because the disk is full (1 or 0).'),
+  pendingTimers: gauge('epaxos_timers_pending', 'Timers that have yet to run their command.'),
+  failedTimers: gauge('epaxos_timers_failed', 'Timers that have failed, and wait to be retried or deleted.'),
   liveBytes: gauge('epaxos_memory_used_bytes', 'Logical size of the state, which counts against the memory limit.'),
   memoryLimitBytes: gauge('epaxos_memory_limit_bytes', 'Memory limit of the cluster: the smallest among the members.'),
   ownMemoryLimitBytes: gauge('epaxos_memory_own_limit_bytes', 'Memory limit of this replica.'),

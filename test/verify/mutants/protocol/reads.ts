@@ -255,7 +255,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read of several keys bypasses the log across regions',
     patches: [
-      { file: NODE_READS, from: 'upTo === null && core.peers.floorMs === 0', to: 'upTo === null' },
+      { file: NODE_READS, from: 'upTo !== null || core.peers.floorMs === 0', to: 'true' },
       { file: 'server/redis/commands/data.ts', from: 'needsLog: keys.length > 1', to: 'needsLog: false' },
     ],
     detector: MULTI_KEY_TESTS,
@@ -280,6 +280,28 @@ export const READ_MUTANTS: readonly Mutant[] = [
       },
     ],
     detector: { by: 'simulator' },
+  },
+  {
+    name: 'a min read of several keys is served from the current state',
+    patches: [
+      {
+        file: NODE_READS,
+        from: 'group.mayLag = upTo !== null\n',
+        to: 'if ((group.mayLag = upTo !== null) && group.isMultiKey) upTo = executed.vector\n',
+      },
+    ],
+    detector: { by: 'test', file: 'consensus/node/library/local-calls.slow.test.ts' },
+  },
+  {
+    name: 'a feed continues from a position of another history',
+    patches: [
+      {
+        file: 'client/feed.ts',
+        from: 'previous !== (page.at(-1)?.position ?? position)',
+        to: 'entry.seq !== next + page.length',
+      },
+    ],
+    detector: { by: 'test', file: 'client/feed.slow.test.ts' },
   },
   {
     name: 'a token leaves out what has executed after a gap',

@@ -1,7 +1,7 @@
-import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
-import { utf8 } from '../store/encoding/calls.ts'
+import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { utf8 } from './calls.ts'
 
-/** A decoded RESP reply. `Bulk` is the type of its bulk strings. */
+/** A decoded RESP reply. `Bulk` is the type of its bulk strings. An integer beyond 2⁵³ is a bigint. */
 export type Reply<Bulk = string> = number | bigint | string | Bulk | null | readonly Reply<Bulk>[]
 
 /** Maps RESP error prefixes to error codes. */
