@@ -6,7 +6,8 @@
  * - The p99 of other clients' writes while 100,000 timers with one deadline fire, beside that before the deadline.
  *
  * CPU times are those of all replicas, in memory, with 100 calls in flight. The cases take turns, so that a busy machine
- * affects them alike. The timers run with journals. `BENCH_PROGRAM` names the `dist/cli/main.js` of a build of 0.6.0.
+ * affects them alike. The timers run with journals. `BENCH_PROGRAM` names the `dist/cli/main.js` of a build of 0.6.0,
+ * and `CASES` is a regular expression for the titles.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -173,7 +174,7 @@ async function p99Until({ clients }: Cluster, end: Promise<unknown>): Promise<nu
   )
 }
 
-async function measureTimers(folder: string) {
+async function measureTimers(folder: string): Promise<readonly [number, number]> {
   await using cluster = await startCluster(WORKING_TREE.folder, true, folder)
   const [client] = cluster.clients
   const setAll = async (atMs: number) => {
@@ -194,7 +195,7 @@ async function measureTimers(folder: string) {
   }
   const busyMs = await p99Until(cluster, untilFired())
   console.log(`${TIMERS} timers fired in ${((Date.now() - atMs) / 1000).toFixed(1)} s`)
-  return rowOf('p99 in ms while they fire; before', busyMs, quietMs, 3)
+  return [busyMs, quietMs]
 }
 
 function olderBuild(): string {
@@ -203,12 +204,21 @@ function olderBuild(): string {
   return IS_JUDGED ? buildOf(RELEASE_COMMITS['0.6.0'] as string).folder : WORKING_TREE.folder
 }
 
-const plain = await compare((one) => calling(one, 'update'), [olderBuild(), (one) => calling(one, 'run')])
-const logged = await compare((one) => calling(one, 'logged'), [WORKING_TREE.folder, scripting])
-const rows = [
-  rowOf('CPU µs of an update of two keys; of a run on 0.6.0', ...plain, 1.1),
-  rowOf('CPU µs with two appends and a TTL; of a script', ...logged, 1.25),
-]
-await withFolder(async (folder) => void rows.push(await measureTimers(folder)))
+/** Each case resolves with what it has measured, and with what that is compared to. */
+const CASES: Readonly<Record<string, readonly [limit: number, measure: () => Promise<readonly [number, number]>]>> = {
+  'CPU µs of an update of two keys; of a run on 0.6.0': [
+    1.1,
+    () => compare((one) => calling(one, 'update'), [olderBuild(), (one) => calling(one, 'run')]),
+  ],
+  'CPU µs with two appends and a TTL; of a script': [
+    1.25,
+    () => compare((one) => calling(one, 'logged'), [WORKING_TREE.folder, scripting]),
+  ],
+  'p99 in ms while timers fire; before': [3, () => withFolder(measureTimers)],
+}
+
+const rows = []
+for (const [what, [limit, measure]] of Object.entries(CASES))
+  if (new RegExp(process.env.CASES ?? '').test(what)) rows.push(rowOf(what, ...(await measure()), limit))
 printTable(rows)
 if (IS_JUDGED && rows.some(({ ratio, limit }) => ratio > limit)) process.exitCode = 1

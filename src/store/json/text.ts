@@ -1,9 +1,25 @@
 import { EpaxosError, ErrorCode, isOutOfMemory } from '../../core/base/errors.ts'
+import { Slab } from '../../core/base/slab.ts'
 
 /** The maximum nesting depth. It ensures that every replica can parse a stored value, whatever its stack size. */
 const MAX_DEPTH = 1000
 
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+const encoder = new TextEncoder()
+const slab = new Slab()
+
+/** Encodes a text as UTF-8, for use within one command. `TextEncoder` takes ten times as long for a short one. */
+export function transientBytes(text: string): Uint8Array {
+  if (text.length > 128) return encoder.encode(text)
+  const bytes = slab.allocate(text.length)
+  for (let at = 0; at < text.length; at++) {
+    const code = text.charCodeAt(at)
+    if (code > 0x7f) return encoder.encode(text)
+    bytes[at] = code
+  }
+  return bytes
+}
 
 /** The key of a call as a string literal, for error messages. */
 export function quoted(key: Uint8Array): string {

@@ -7,6 +7,7 @@ import type { Keyspace } from '../keyspace/keyspace.ts'
 import { stringOf } from '../keyspace/paged-string.ts'
 import type { SentCall } from './call.ts'
 import { charge } from './stored.ts'
+import { transientBytes } from './text.ts'
 import { joinTimer, splitTimer, type TimerCommand } from './timer-commands.ts'
 
 /** The limit on the name, the command and the arguments of a timer together, as JSON text. */
@@ -15,11 +16,9 @@ export const MAX_TIMER_BYTES = 4096
 /** A longer reason of a failure is cut, in UTF-16 code units. */
 const MAX_REASON_LENGTH = 256
 
-const encoder = new TextEncoder()
-
 /** Stores a timer, in place of any other with that name. `atMs` is 0 for one that has failed. */
 export function putTimer(timers: Keyspace, name: Uint8Array, atMs: number, value: string): void {
-  const bytes = encoder.encode(value)
+  const bytes = transientBytes(value)
   charge(bytes.length)
   timers.put(name, 0, name.length, bytes, 0, bytes.length, atMs)
 }

@@ -1,5 +1,5 @@
 import { assertNames } from '../../consensus/execution/arguments.ts'
-import { latin1 } from '../../core/base/bytes.ts'
+import { equalBytes, latin1 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { AllowanceExceeded, meter } from '../base/meter.ts'
 import { runCommand } from '../commands/apply.ts'
@@ -59,8 +59,8 @@ export class StoreFailure extends Error {}
 export class Transaction implements Tx {
   readonly #options: TransactionOptions
   readonly #isView: boolean
-  /** The {@link scopeOf} each declared key. */
-  readonly #scope: ReadonlySet<string>
+  /** The {@link scopeOf} each declared key; null until it is needed. */
+  #scope: ReadonlySet<string> | null = null
   #isOpen = true
   /** An error that ends the call even if the function catches it; null if there is none. */
   #fatal: unknown = null
@@ -70,7 +70,6 @@ export class Transaction implements Tx {
   private constructor(options: TransactionOptions, isView: boolean) {
     this.#options = options
     this.#isView = isView
-    this.#scope = new Set(options.keys.map(scopeOf))
   }
 
   /**
@@ -228,12 +227,20 @@ export class Transaction implements Tx {
   #check(key: Uint8Array, writes: boolean): void {
     const { maxKeyBytes } = this.#options.keyspace.format
     if (key.length > maxKeyBytes) throw bad(`invalid key: must be 1 to ${maxKeyBytes} bytes long`)
-    if (!this.#scope.has(scopeOf(key))) {
+    if (!this.#isInScope(key)) {
       const name = JSON.stringify(new TextDecoder().decode(key))
       throw bad(`the key ${name} is not declared in keys, and shares no {tag} with a key that is`)
     }
     if (writes && this.#isView) throw bad('a view must not change anything')
     if (writes && isReserved(key)) throw reservedError(key)
+  }
+
+  #isInScope(key: Uint8Array): boolean {
+    const { keys } = this.#options
+    // Most calls declare few keys, and comparing those is faster than building the scope.
+    if (keys.length <= 4 && keys.some((one) => equalBytes(one, 0, one.length, key, 0, key.length))) return true
+    this.#scope ??= new Set(keys.map(scopeOf))
+    return this.#scope.has(scopeOf(key))
   }
 
   /** Runs the part of a method that uses the store. It must call no code of the application. */
