@@ -142,6 +142,18 @@ test('one that throws or exceeds a limit is kept, logged and counted, and can be
   assert.equal([await db.get('{g}'), await listed(db)], ['1', ['later']])
 })
 
+test('those that need more work than a trial are resent, and one above the limit holds up no other', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1, maxCommandWorkMs: 2 })
+  const db = await connect(cluster.replica(0))
+  const atMs = cluster.now + 1000
+  for (const [at, bytes] of [40_000, 1_000_000, 40_000, 1].entries())
+    await db.call(...timer(`k${at}`, atMs, 'grow', `k${at}`, bytes))
+  await cluster.advance(3000)
+  assert.equal((await db.keys()).keys, ['k0', 'k2', 'k3'])
+  assert.match((await listed(db)).join(), /^k1: command too large: it needs more than \d+ ms of work[^:]*$/)
+  assert.ok((cluster.replica(0).metrics().resends.work as number) > 0)
+})
+
 test('in a full store, those that add nothing run or fail, and the others wait for room', async () => {
   await using cluster = await testCluster({ machine, memoryLimitBytes: 1 << 20 })
   const replica = cluster.replica(0)

@@ -23,6 +23,7 @@ test.after(() => replicas.close())
 const PROMISED = `
 counter epaxos_budget_disconnections_total
 counter epaxos_budget_waits_total
+counter epaxos_calls_total
 counter epaxos_checkpoint_failures_total
 counter epaxos_checkpoint_requests_deferred_total
 counter epaxos_checkpoint_sent_bytes_total
@@ -107,6 +108,8 @@ gauge epaxos_session_share_bytes
 gauge epaxos_session_tombstones
 gauge epaxos_sessions
 gauge epaxos_spilled_batch_bytes
+gauge epaxos_timers_failed
+gauge epaxos_timers_pending
 histogram epaxos_response_seconds le
 `
 
