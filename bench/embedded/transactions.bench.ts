@@ -5,9 +5,9 @@
  * - That of one with two appends and a TTL, beside the same Lua script on this build.
  * - The p99 of other clients' writes while 100,000 timers with one deadline fire, beside that before the deadline.
  *
- * CPU times are those of all replicas, in memory, with 100 calls in flight. The cases take turns, so that a busy machine
- * affects them alike. The timers run with journals. `BENCH_PROGRAM` names the `dist/cli/main.js` of a build of 0.6.0,
- * and `CASES` is a regular expression for the titles.
+ * CPU times are those of all replicas, in memory, with 100 calls in flight. The cases take turns, so that a busy
+ * machine affects them alike. The timers run with journals. `BENCH_PROGRAM` names the `dist/cli/main.js` of a build of
+ * 0.6.0, and `CASES` is a regular expression for the titles.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'

@@ -274,7 +274,7 @@ class CallTime {
   }
 }
 
-/** What orders the accesses to a key: its tag, or else itself. A reserved key is only read, so its tag grants nothing. */
+/** What orders the accesses to a key: its tag, or itself. A reserved key is only read, so its tag grants nothing. */
 function scopeOf(key: Uint8Array): string {
   const tag = isReserved(key) ? null : hashTagOf(key)
   return tag === null ? `=${latin1(key)}` : `{${latin1(tag)}`
