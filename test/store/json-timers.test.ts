@@ -241,6 +241,22 @@ test('a shard keeps its own, and refuses one whose command has keys of another s
   assert.match(dueIn(other as never)[1]?.refusal as string, /^unknown command count/)
 })
 
+test('one whose keys have begun to throw a long message is marked, and does not block the others', async () => {
+  let isStrict = false
+  const keys = (key: string) => {
+    if (isStrict && key === '{k}bad') throw new Error('x'.repeat(5 << 20))
+    return [key]
+  }
+  const set = { keys, update: (tx: Tx, key: string) => tx.put(key, 1) }
+  await using cluster = await testCluster({ machine: jsonMachine({ ...STEP_COMMANDS, set }), replicas: 1 })
+  const db = await connect(cluster.replica(0))
+  for (const name of ['{k}bad', '{k}good']) await db.call(...timer(name, cluster.now + 1000, 'set', name))
+  isStrict = true
+  await cluster.advance(1200)
+  const errors = (await Array.fromAsync(db.timers())).map(({ error }) => error?.length)
+  assert.equal([await db.get('{k}good'), errors], ['1', [256]])
+})
+
 test('a user needs roles for the name of a timer', () => {
   const { calls } = storeWith()
   const may = (grant: string, command: Uint8Array) =>

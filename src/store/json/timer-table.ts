@@ -13,7 +13,7 @@ import { joinTimer, splitTimer, type TimerCommand } from './timer-commands.ts'
 export const MAX_TIMER_BYTES = 4096
 
 /** A longer reason of a failure is cut, in UTF-16 code units. */
-const MAX_REASON_LENGTH = 256
+export const MAX_REASON_LENGTH = 256
 
 const encoder = new TextEncoder()
 

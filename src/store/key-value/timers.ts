@@ -7,6 +7,7 @@ import { hashOrder } from '../encoding/namespaces.ts'
 import { timeOf, writeTime } from '../json/call.ts'
 import type { JsonCalls } from '../json/json-calls.ts'
 import { isTimerCall, readTimerCall, splitTimer, timerCall } from '../json/timer-commands.ts'
+import { MAX_REASON_LENGTH } from '../json/timer-table.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { stringOf } from '../keyspace/paged-string.ts'
 
@@ -64,7 +65,8 @@ export class StoreTimers implements MachineTimers {
       name,
       atMs,
       fire,
-      refusal,
+      // The application chooses the message, and a round of marks must fit into a group.
+      refusal: refusal?.slice(0, MAX_REASON_LENGTH) ?? null,
       errorOf: (result) => messageOf(() => parse(result)),
       fail: (reason) => timerCall('fail', name, text, reason).command,
       hasFailed: (result) => parse(result),
