@@ -14,7 +14,7 @@ import { joinTimer, splitTimer, type TimerCommand } from './timer-commands.ts'
 export const MAX_TIMER_BYTES = 4096
 
 /** A longer reason of a failure is cut, in UTF-16 code units. */
-const MAX_REASON_LENGTH = 256
+export const MAX_REASON_LENGTH = 256
 
 /** Stores a timer, in place of any other with that name. `atMs` is 0 for one that has failed. */
 export function putTimer(timers: Keyspace, name: Uint8Array, atMs: number, value: string): void {
