@@ -81,8 +81,9 @@ const LAYERS = {
   'consensus/node/limits': nodePart(),
   'consensus/node/checkpoints': nodePart('identity', 'limits'),
   'consensus/node/clients': nodePart('identity', 'limits'),
-  'consensus/node/member': nodePart('identity', 'limits', 'checkpoints', 'clients'),
-  'consensus/node/epochs': nodePart('identity', 'limits', 'checkpoints', 'clients', 'member'),
+  'consensus/node/followers': nodePart('checkpoints'),
+  'consensus/node/member': nodePart('identity', 'limits', 'checkpoints', 'clients', 'followers'),
+  'consensus/node/epochs': nodePart('identity', 'limits', 'checkpoints', 'clients', 'followers', 'member'),
 
   store: [CORE],
   'store/base': storePart(),
@@ -120,9 +121,11 @@ const LAYERS = {
   'server/redis/commands': [[...SERVER, 'store/scripting/lua', 'server/redis']],
   'server/http': [[...HTTP, 'server/json.ts', 'server/outages.ts', 'server/outcomes.ts'], NODE],
 
-  embedded: [[...SERVER, 'server/websocket', 'server/redis/script-runner.ts']],
+  follower: [[...BELOW_NODE, 'consensus/node', 'client']],
 
-  [TESTING]: [['core', 'consensus', 'store', 'embedded/replica.ts', 'tools/planner'], NODE],
+  embedded: [[...SERVER, 'follower', 'server/websocket', 'server/redis/script-runner.ts']],
+
+  [TESTING]: [['core', 'consensus', 'store', 'client', 'follower', 'embedded/replica.ts', 'tools/planner'], NODE],
 }
 
 /** Matches an import, a re-export or an `import()`, as the formatter writes them. */

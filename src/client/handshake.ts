@@ -8,13 +8,18 @@ import {
   proofOf,
   proveUser,
   saltedPassword,
+  type UserKeys,
 } from '../store/users/credentials.ts'
+
+/** The option with which a follower logs in for a user, instead of a password. It is not part of the public API. */
+export const USER_KEYS: unique symbol = Symbol('user keys')
 
 /** The credentials of a client, and the cluster that it expects. */
 export interface ClientCredentials {
   readonly secret?: Uint8Array | string
   readonly user?: string
   readonly password?: string
+  readonly [USER_KEYS]?: UserKeys
   readonly clusterId?: string
 }
 
@@ -38,7 +43,7 @@ export class ClientHandshake {
 
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(credentials: ClientCredentials) {
-    if ((credentials.user === undefined) !== (credentials.password === undefined)) {
+    if ((credentials.user === undefined) !== ((credentials.password ?? credentials[USER_KEYS]) === undefined)) {
       throw new EpaxosError(ErrorCode.configuration, 'user and password must be given together')
     }
     this.#credentials = credentials
@@ -46,9 +51,9 @@ export class ClientHandshake {
 
   /** Builds the hello for a challenge. Rejects with an `EpaxosError` if credentials are missing or unusable. */
   async hello(challenge: Challenge): Promise<Uint8Array> {
-    const { secret, user, password, clusterId = '' } = this.#credentials
+    const { secret, user, password = '', clusterId = '' } = this.#credentials
     const hello = { version: CLIENT_VERSION, clusterId }
-    if (user !== undefined && password !== undefined) {
+    if (user !== undefined) {
       const isFirst = challenge.salt.length === 0
       return encodeHello({
         ...hello,
@@ -82,7 +87,7 @@ export class ClientHandshake {
         `invalid password hash iterations from the replica: must be ${range}, got ${iterations}`,
       )
     }
-    const salted = await this.pausing(hashedOnce(password, salt, iterations))
+    const salted = this.#credentials[USER_KEYS] ?? (await this.pausing(hashedOnce(password, salt, iterations)))
     const exchange = { user, clientNonce: this.#nonce, serverNonce: nonce, salt, iterations }
     const { proof, signature } = await proveUser(salted, exchange)
     this.#expected = signature

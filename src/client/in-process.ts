@@ -58,7 +58,8 @@ function platformOf(port: InProcessPort): Platform {
   }
 }
 
-function socketTo(port: InProcessPort): Socket {
+/** Opens a connection to a replica in this process. */
+export function socketTo(port: InProcessPort): Socket {
   let server: InProcessEnd | undefined
   const socket: Socket = {
     binaryType: '',

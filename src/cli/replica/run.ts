@@ -42,12 +42,12 @@ export async function runReplica(given: ParsedInput<typeof description.flags>): 
     const shutdown = new Shutdown()
     const options = await optionsOf(given, machine, logger, (error) => shutdown.fail(error))
     const spare = clientConnections(descriptorLimit(), options.peers?.length ?? MAX_REPLICAS)
-    const shares = shareDescriptors(spare, given.settings.warmUpMs, logger)
+    const shares = shareDescriptors(spare, options.follow ? 0 : given.settings.warmUpMs, logger)
     const { restore, tokenFloor } = given.settings
     if (restore !== undefined && !(await shutdown.after(restoreAtBootstrap(restore, options, logger, tokenFloor))))
       return ReplicaExit.stopped
     const replica = await Replica.create(options)
-    if (options.tls || options.secret instanceof SecretFile) hangUp = () => void reload(replica, logger)
+    if (options.tls || options.secret instanceof SecretFile || options.followerSecret) hangUp = () => void reload(replica, logger)
     const unfinished = await serve(replica, given, { ...options, ...shares }, shutdown)
     if (shutdown.failure !== null) throw shutdown.failure
     if (unfinished > 0)
@@ -169,12 +169,15 @@ async function optionsOf(
   onFailure: (error: Error) => void,
 ): Promise<ReplicaOptions & { readonly logger: Logger }> {
   const { settings } = given
-  const { client, redis, data, durability, journal, engine, server, cluster, bootstrap, exitIfRefused } = settings
+  const { client, redis, durability, journal, engine, server, cluster, bootstrap, exitIfRefused } = settings
   const { requestTimeoutMs, sessionTtlMs, backlogLimitBytes } = settings
   const { maxCommandWorkMs, maxCommandMemoryBytes, maxReplyBytes } = settings
   const identity = identityOf(given)
+  const isFollower = identity.follow !== undefined
+  // An image or a unit may set the directory for all replicas.
+  const data = isFollower ? undefined : settings.data
   if (client === undefined) throw configurationError('--client is missing: pass the HOST:PORT to listen on for clients')
-  if (data === undefined && durability === 'fsync') throw configurationError('--data is missing')
+  if (data === undefined && durability === 'fsync' && !isFollower) throw configurationError('--data is missing')
   checkDataPath(data, given.origins)
   const address = parseAddress(client)
   if (address.port === 0) throw configurationError('invalid --client: the port must not be 0')
@@ -183,10 +186,13 @@ async function optionsOf(
   ShardMap.parse(cluster, settings.redisShards)
   const path = secretPath(given)
   const secret = path === undefined ? readSecret(given) : await SecretFile.open(path)
-  const tls = tlsOf(settings)
+  const { followerSecretFile, tlsCert, tlsKey, tlsCa } = settings
+  const followerSecret = followerSecretFile === undefined ? undefined : await SecretFile.open(followerSecretFile)
+  const hasOnlyCa = isFollower && tlsCert === undefined && tlsKey === undefined
+  const tls = hasOnlyCa ? undefined : tlsOf(settings)
   if (tls !== undefined && !settings.tls) throw configurationError('--no-tls and --tls-cert are mutually exclusive')
   for (const { host } of redis === undefined ? [address] : [address, parseAddress(redis)]) {
-    if (secret !== undefined || isLoopback(host)) continue
+    if (secret !== undefined || isLoopback(host) || (isFollower && followerSecret !== undefined)) continue
     throw configurationError(`serving clients beyond loopback (${host}) needs a secret: --secret-file or EPAXOS_SECRET`)
   }
   return {
@@ -201,6 +207,8 @@ async function optionsOf(
       engine,
       server,
       secret,
+      followerSecret,
+      followCa: hasOnlyCa ? tlsCa : undefined,
       tls: settings.tls && tls,
       availableMemoryBytes: settings.availableMemoryBytes,
       memoryLimitBytes: settings.memoryLimitBytes,
@@ -222,12 +230,17 @@ async function optionsOf(
   }
 }
 
-/** Returns either `id` and `peers`, or `join`. Throws an `EpaxosError` with code `configuration`. */
+/** Returns either `id` and `peers`, or `join`, or `follow`. Throws an `EpaxosError` with code `configuration`. */
 function identityOf({
   settings,
   origins,
-}: ParsedInput<typeof description.flags>): Pick<ReplicaOptions, 'id' | 'peers' | 'join'> {
-  const { id, peers, join } = settings
+}: ParsedInput<typeof description.flags>): Pick<ReplicaOptions, 'id' | 'peers' | 'join' | 'follow'> {
+  const { id, peers, join, follow } = settings
+  if (follow.length > 0) {
+    const other = origins.get('id') ?? origins.get('peers') ?? origins.get('join') ?? origins.get('restore')
+    if (other === undefined) return { follow }
+    throw configurationError(`${origins.get('follow')?.written} and ${other.written} are mutually exclusive`)
+  }
   if (join === undefined) {
     if (id === undefined)
       throw configurationError('--id or --join is required; to run a local cluster, use `epaxos cluster`')

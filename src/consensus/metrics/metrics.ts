@@ -29,6 +29,8 @@ interface StructuredMetrics {
   readonly ownMemoryLimitBytes: number | null
   /** Unix time in ms; null without TLS. */
   readonly certificateExpiresAtMs: number | null
+  /** Null on a member, and while a follower loads. */
+  readonly followerAgeMs: number | null
 }
 
 /** The metrics of a running replica. Counters start with the process; booleans are 1 or 0. */

@@ -17,12 +17,14 @@ import { type ChosenServer, secureServer } from '../transport/server.ts'
 import type { Identity } from '../transport/transport.ts'
 import { formatAddress, isLoopback } from './base/addresses.ts'
 import { SILENT, warn } from './base/logger.ts'
+import type { Service } from './base/requests.ts'
 import { Security, tlsMissing } from './base/security.ts'
 import { type EpochStart, newestEpochStart } from './checkpoints/epoch-start.ts'
 import { storeInitialState } from './checkpoints/initial-state.ts'
 import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-checkpoint.ts'
 import { closeDisk, type Disk } from './disk.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
+import type { FollowSettings } from './followers/options.ts'
 import { asMember, firstOf } from './identity/bootstrap-guard.ts'
 import { assertRuntime, RUNTIME } from './identity/runtimes.ts'
 import {
@@ -34,6 +36,7 @@ import {
 } from './options.ts'
 import { platformOf, type ReplicaPlatform } from './platform.ts'
 import { type LocalNode, logFieldsOf, ownerOf, selfByDirectory, selfByOptions } from './self.ts'
+import { ReplicaService } from './service.ts'
 
 /** What a replica is constructed from, once its options are validated and its data directory is open. */
 export interface ReplicaParts {
@@ -55,8 +58,17 @@ export interface ReplicaParts {
   readonly epochStart: EpochStart | null
 }
 
+/** What a follower is constructed from. It has no peers and no data directory. */
+export interface FollowerParts extends Pick<ReplicaParts, 'options' | 'security' | 'clock' | 'runtime'> {
+  readonly follow: FollowSettings
+  /** @internal */
+  readonly platform: Pick<ReplicaPlatform, 'random'>
+}
+
+export type AnyParts = ReplicaParts | FollowerParts
+
 /** Opens what a replica needs and passes it to `construct`. Closes the directory and the machine if anything throws. */
-export async function assemble<Made>(options: ReplicaOptions, construct: (parts: ReplicaParts) => Made): Promise<Made> {
+export async function assemble<Made>(options: ReplicaOptions, construct: (parts: AnyParts) => Made): Promise<Made> {
   assertRuntime()
   assertOptionNames(options)
   const machine = claim(options.machine)
@@ -73,9 +85,14 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
 async function openParts<Made>(
   resolved: ResolvedOptions,
   platform: ReplicaPlatform,
-  construct: (parts: ReplicaParts) => Made,
+  construct: (parts: AnyParts) => Made,
 ): Promise<Made> {
-  const { data, logger, secret } = resolved
+  const { data, logger, secret, follow } = resolved
+  if (follow !== null) {
+    const { clock, runtime } = platform
+    const security = await followerSecurity(resolved, follow)
+    return construct({ options: resolved, follow, security, clock, runtime, platform })
+  }
   const server = await (resolved.tls === null ? platform.chooseServer(resolved.server) : secureServer())
   const asked = selfByOptions(resolved, resolved.known)
   // The engine is created before anything is written, because there may not be enough memory for it.
@@ -115,11 +132,25 @@ async function openParts<Made>(
   }
 }
 
+/** A follower's ports are never more open than those of the members, so it cannot waive the TLS that they use. */
+async function followerSecurity(options: ResolvedOptions, { usesTls }: FollowSettings): Promise<Security> {
+  const { tls, clientUrl, logger, secret, waivesTls } = options
+  const host = URL.parse(clientUrl)?.hostname.replace(/^\[|\]$/g, '') ?? 'localhost'
+  return new Security(tls && (await Credentials.open(tls, host)), logger, secret, usesTls || !waivesTls, options.followerSecret)
+}
+
 /**
- * Creates the runner of a replica on the disk, network and clock of its platform. Does not start it.
+ * Creates the service of a member on the disk, network and clock of its platform. Does not start it.
  * @internal
  */
-export function createRunner(parts: ReplicaParts, failed: (error: Error) => void): EpochRunner {
+export function memberService(parts: ReplicaParts, failed: (error: Error) => void): Service {
+  const { options, server, security, disk } = parts
+  const journals = { journal: disk?.journal.kind ?? null, namedJournal: options.journal }
+  const stack = { server: server.kind, serverReason: server.reason, directory: disk?.directory }
+  return new ReplicaService(createRunner(parts, failed), { ...options, ...journals, ...stack, security })
+}
+
+function createRunner(parts: ReplicaParts, failed: (error: Error) => void): EpochRunner {
   const { options, self, engine, server, security, disk, epochStart, platform } = parts
   const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, backlogLimitBytes, upgradeAfterMs } = options
   const initialMember = identityOf(parts)
@@ -200,7 +231,7 @@ function identityOf({ options, self, disk, platform }: ReplicaParts): Identity {
 async function securityOf(options: ResolvedOptions, self: LocalNode, disk: Disk | null): Promise<Security> {
   const { tls, secret, listen, logger } = options
   const credentials = tls === null ? null : await Credentials.open(tls, self.address.host)
-  const security = new Security(credentials, logger, secret, requiresTls(options, self, disk))
+  const security = new Security(credentials, logger, secret, requiresTls(options, self, disk), options.followerSecret)
   for (const { host } of [self.address, listen ?? self.address]) {
     const refusal = security.refusalOf(host)
     if (refusal !== null) throw refusal

@@ -11,7 +11,7 @@ import { isInMachine } from '../execution/user-code.ts'
 import type { WatchPoll } from '../execution/watch.ts'
 import { realClock } from './base/clock.ts'
 import { SILENT, warn } from './base/logger.ts'
-import { type Consistency, type GroupResponse, notReadyRefusal, type Requests, refusalBy } from './base/requests.ts'
+import { ANY_REQUESTER, type Consistency, type GroupResponse, notReadyRefusal, type Requests, refusalBy } from './base/requests.ts'
 import { CallQueue, type CallQueueOptions } from './call-queue.ts'
 
 export interface QueryOptions extends Abortable {
@@ -109,16 +109,17 @@ export class LocalCalls {
 
 /** Returns the entry for the requests from this process: the replica, behind the check of its machine if it has one. */
 export function localEntry(replica: Requests, check: RequestCheck | null): Pick<Requests, 'submit' | 'read'> {
-  if (check === null) return replica
-  const read: Requests['read'] = (group, mode, respond, min, requester) => {
+  const { follower } = replica
+  if (check === null && follower === undefined) return replica
+  const read: Requests['read'] = (group, mode, respond, min, requester = ANY_REQUESTER) => {
     try {
-      check(group)
+      check?.(group)
     } catch (error) {
       const [refusal, { notReady }] = [refusalBy(error), replica]
       // The cluster version decides which commands are valid, and a replica that is not ready may not know it yet.
       return respond(notReady !== null && refusal.code === ErrorCode.badCommand ? notReadyRefusal(notReady) : refusal)
     }
-    replica.read(group, mode, respond, min, requester)
+    replica.read(group, mode, respond, min, follower ? { ...requester, login: follower.ownLogin } : requester)
   }
   return { read, submit: (group, respond, requester) => read(group, 'log', respond, '', requester) }
 }

@@ -15,7 +15,7 @@ import {
 import { DEFAULT_JOURNAL, JOURNAL_KINDS, type JournalKind } from '../storage/journal.ts'
 import { availableMemory, defaultMemoryLimit, MAX_MEMORY_LIMIT_BYTES } from '../system/memory.ts'
 import type { TlsFiles } from '../tls/credentials.ts'
-import { MIN_SECRET_BYTES, SecretFile, type Secrets } from '../tls/secrets.ts'
+import { acceptedSecrets, MIN_SECRET_BYTES, SecretFile, type Secrets } from '../tls/secrets.ts'
 import { type Address, parseAddress } from '../transport/links.ts'
 import type { ServerKind } from '../transport/server.ts'
 import { formatAddress, isAnyHost, isLoopback, whyNotAdvertised } from './base/addresses.ts'
@@ -29,10 +29,11 @@ import {
   UPGRADE_AFTER_MS,
 } from './base/requests.ts'
 import { CHECKPOINT_LIMITS } from './checkpoints/write-checkpoint.ts'
+import { type FollowOptions, type FollowSettings, followSettings } from './followers/options.ts'
 import { isClusterName } from './identity/cluster-name.ts'
 import { knownWith } from './identity/own-directory.ts'
 
-export interface ReplicaOptions<Machine extends StateMachine = StateMachine> {
+export interface ReplicaOptions<Machine extends StateMachine = StateMachine> extends FollowOptions {
   /** The id of an initial member: its index in `peers`, from 0. */
   readonly id?: number
   /**
@@ -188,6 +189,7 @@ export interface ResolvedOptions
       | 'advertise'
       | 'checkpointIntervalBytes'
       | 'memoryLimitBytes'
+      | keyof FollowOptions
     >
   > {
   readonly machine: StateMachine
@@ -198,7 +200,10 @@ export interface ResolvedOptions
   /** Null for the default. */
   readonly memoryLimitBytes: number | null
   readonly defaultMemoryLimitBytes: number
-  /** Null for a learner. */
+  /** Null for a member or a learner. */
+  readonly follow: FollowSettings | null
+  readonly followerSecret: Secrets
+  /** Null for a learner and a follower. */
   readonly id: number | null
   /** The addresses of the initial members, by id; empty for a learner. */
   readonly peers: readonly Address[]
@@ -228,6 +233,10 @@ const NAMES: Record<keyof ReplicaOptions, true> = {
   id: true,
   peers: true,
   join: true,
+  follow: true,
+  followerSecret: true,
+  followCa: true,
+  followLogin: true,
   listen: true,
   bootstrap: true,
   exitIfRefused: true,
@@ -285,8 +294,9 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   }
   const { cluster = 'local', durability = 'fsync', engine = 'wasm', server } = options
   const { journal = DEFAULT_JOURNAL } = options
-  const placement =
-    options.join === undefined ? initialMemberPlacement(options) : learnerPlacement(options, options.join)
+  const followerSecret = checkedSecrets(options.followerSecret)
+  const follow = followSettings(options, followerSecret)
+  const placement = follow === null ? placementOf(options) : NO_PLACEMENT
   const machine = instantiate(options.machine)
   check(isClusterName(cluster), `invalid cluster name: must be 1 to 64 letters, digits or . _ -, got ${cluster}`)
   check(
@@ -299,7 +309,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     server === undefined || server === 'uws' || server === 'node',
     `invalid server: must be uws or node, got ${server}`,
   )
-  check(durability === 'memory' || Boolean(options.data), 'durability fsync needs a data directory')
+  check(durability === 'memory' || follow !== null || Boolean(options.data), 'durability fsync needs a data directory')
   const { bootstrap = true, exitIfRefused = false } = options
   check(bootstrap || durability === 'fsync', 'bootstrap cannot be disabled with durability memory')
   const requestTimeoutMs = options.requestTimeoutMs ?? 2000
@@ -317,6 +327,8 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   for (const [name, value] of Object.entries({ forwarding, ordered, workCredit }))
     check(typeof value === 'boolean', `invalid ${name}: must be true or false, got ${typeof value} ${value}`)
   const secret = checkedSecrets(options.secret)
+  const isShared = (one: Uint8Array) => acceptedSecrets(secret).some((other) => Buffer.compare(one, other) === 0)
+  check(!acceptedSecrets(followerSecret).some(isShared), 'invalid follower secret: must differ from the cluster secret')
   const tls = options.tls === false ? null : (options.tls ?? null)
   if (tls !== null) assertNames('tls', tls, ['cert', 'key', 'ca'], ErrorCode.configuration)
   for (const part of ['cert', 'key', 'ca'] as const)
@@ -333,6 +345,8 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   for (const address of [placement.address, listen ?? placement.address]) assertSecretIfExposed(address, secret)
   return {
     ...placement,
+    follow,
+    followerSecret,
     listen,
     bootstrap,
     exitIfRefused,
@@ -360,7 +374,7 @@ export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
     ordered,
     known: knownWith(machine),
     requestCheck: (machine as ChecksRequests)[REQUEST_CHECK]?.(cluster) ?? null,
-    data: durability === 'fsync' ? (options.data as string) : null,
+    data: durability === 'fsync' ? (options.data ?? null) : null,
     logger: guardedLogger(options.logger),
     onFailure: options.onFailure ?? (options.logger === undefined ? warnOfFailure : () => {}),
   }
@@ -425,6 +439,13 @@ export function assertSecretIfExposed({ host }: Address, secret: Secrets): void 
 }
 
 type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'address'>
+
+/** A follower has no peer port. */
+const NO_PLACEMENT: Placement = { id: null, peers: [], address: { host: '127.0.0.1', port: 0 } }
+
+function placementOf(options: ReplicaOptions): Placement {
+  return options.join === undefined ? initialMemberPlacement(options) : learnerPlacement(options, options.join)
+}
 
 function initialMemberPlacement({ id, peers: texts }: ReplicaOptions): Placement {
   check(id !== undefined && texts !== undefined, 'a replica needs either id and peers, or join')

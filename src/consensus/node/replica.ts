@@ -8,14 +8,11 @@ import type { StateMachine } from '../execution/machine.ts'
 import { isInUserCode } from '../execution/user-code.ts'
 import { Watch, type WatchOptions, type WatchPoll } from '../execution/watch.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import type { ChosenServer } from '../transport/server.ts'
-import { assemble, createRunner, type ReplicaParts } from './assemble.ts'
+import { type AnyParts, assemble, type FollowerParts, memberService } from './assemble.ts'
 import { DRAIN_TIMEOUT_MS } from './base/drain.ts'
 import { warn } from './base/logger.ts'
-import { type Backup, type ChangeRequest, type Members, REQUESTS, type Requests, type Status } from './base/requests.ts'
+import { type Backup, type ChangeRequest, type Members, REQUESTS, type Requests, type Service, type Status } from './base/requests.ts'
 import type { Security } from './base/security.ts'
-import type { Disk } from './disk.ts'
-import type { EpochRunner } from './epochs/epoch-runner.ts'
 import {
   askReplica,
   type Calls,
@@ -25,7 +22,6 @@ import {
   type QueryOptions,
 } from './local-calls.ts'
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
-import { ReplicaService } from './service.ts'
 import type { AnyMachine, IfWatchable } from './support.ts'
 
 /** The polling interval of {@link Replica.ready}. */
@@ -49,12 +45,8 @@ const NO_OPTIONS = {}
 export class Replica<Machine extends StateMachine = AnyMachine> {
   readonly #options: ResolvedOptions
   readonly #clock: Clock
-  /** Null for durability "memory". */
-  readonly #disk: Disk | null
-  readonly #runner: EpochRunner
-  readonly #server: ChosenServer
   readonly #security: Security
-  readonly #service: ReplicaService
+  readonly #service: Service
   // A view from `withSignal` inherits from its replica, so calls must not use private fields.
   /** @internal */
   private readonly [CALLS]: LocalCalls
@@ -83,32 +75,32 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   }
 
   /** Opens what a replica needs and passes it to `construct`. Closes the data directory again if anything throws. */
-  protected static assemble<Made>(options: ReplicaOptions, construct: (parts: ReplicaParts) => Made): Promise<Made> {
+  protected static assemble<Made>(options: ReplicaOptions, construct: (parts: AnyParts) => Made): Promise<Made> {
     return assemble(options, construct)
   }
 
-  protected constructor(parts: ReplicaParts) {
-    const { options, server, security, disk, clock } = parts
+  /** @param follow creates a follower, which needs the client library */
+  protected constructor(parts: AnyParts, follow?: (parts: FollowerParts, failed: (error: Error) => void) => Service) {
+    const { options, security, clock } = parts
     this.#clock = clock
     this.#options = options
-    this.#server = server
     this.#security = security
-    this.#disk = disk
-    this.#runner = createRunner(parts, (error) => {
+    const failed = (error: Error) => {
       this.#failure = error
       void this.close()
         .catch((cause) => options.logger.error({ error: String(cause) }, 'failed to close the replica'))
         .then(() => options.onFailure(error))
-    })
-    const stack = { server: server.kind, journal: disk?.journal.kind ?? null, namedJournal: options.journal }
-    this.#service = new ReplicaService(this.#runner, { ...options, ...stack, security })
+    }
+    if (!('follow' in parts)) this.#service = memberService(parts, failed)
+    else if (follow !== undefined) this.#service = follow(parts, failed)
+    else throw new EpaxosError(ErrorCode.configuration, "invalid option follow: it needs the Replica of 'epaxos'")
     this[CALLS] = new LocalCalls({
       replica: this.#service,
       entry: localEntry(this.#service, options.requestCheck),
       clock,
       requestTimeoutMs: options.requestTimeoutMs,
       isOrdered: options.ordered,
-      hasEnded: () => this.#closing !== null || this.#runner.isLeaving,
+      hasEnded: () => this.#closing !== null || this.#service.isLeaving,
     })
   }
 
@@ -162,7 +154,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     return Object.create(this, { [SIGNALS]: { value: including(this[SIGNALS], signal) } })
   }
 
-  /** The member id; null until the replica has joined a cluster. */
+  /** The member id; null until the replica has joined a cluster, and on a follower. */
   get id(): number | null {
     return this.#service.id
   }
@@ -172,7 +164,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * complete, which needs all initial members.
    */
   get clusterId(): string | null {
-    return this.#runner.clusterId
+    return this.#service.clusterId
   }
 
   /**
@@ -180,7 +172,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * versions must not be sent. 0 until the replica has joined a cluster.
    */
   get machineVersion(): number {
-    return this.#runner.members?.clusterVersion.machine ?? 0
+    return this.#service.members().clusterVersion.machine
   }
 
   /** Null if the replica is ready to serve clients; otherwise the reason why it is not. */
@@ -195,18 +187,6 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   }
 
   async #start(): Promise<void> {
-    const { logger, durability, machine } = this.#options
-    const { kind, reason } = this.#server
-    logger.info({ server: kind, ...(reason !== '' && { reason }) }, 'selected the WebSocket server for the peer port')
-    if (machine.sizes === undefined) logger.info({}, 'no memory limit applies: the state machine has no sizes')
-    if (this.#disk !== null) logger.info({ journal: this.#disk.journal.kind }, 'journal opened')
-    for (const warning of this.#service.journalWarnings) warn(logger, warning)
-    if (durability === 'memory') {
-      logger.warn(
-        {},
-        'durability is memory: all data is lost when this process exits, and it must not be restarted with the same id',
-      )
-    }
     const stops = [
       this.#clock.every(REASON_MS, () => this.notReady),
       this.#clock.every(SECURITY_MS, () => void this.#security.refresh().then(() => this.#security.logWarnings())),
@@ -216,10 +196,9 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     }
     this.#security.logWarnings()
     try {
-      await this.#runner.start()
+      await this.#service.start()
     } catch (error) {
       this.#stopTimers()
-      await this.#disk?.directory.close()
       await this.#closeMachine()
       throw error
     }
@@ -254,12 +233,12 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * replica. Empty before the bootstrap.
    */
   get token(): string {
-    return this.#runner.requests.token
+    return this.#service.token
   }
 
   /** The local state may lack writes that were acknowledged in the last `ageMs` ms. Null if that is unknown. */
   get ageMs(): number | null {
-    return this.#runner.requests.ageMs
+    return this.#service.ageMs
   }
 
   /**
@@ -269,7 +248,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * while a peer's checkpoint is loaded and after {@link close}; another code if the command is invalid or writes.
    */
   readStale(command: Uint8Array): Uint8Array {
-    const result = this.#runner.requests.readStale(command)
+    const result = this.#service.readStale(command)
     // The read comes first, because it refuses invalid arguments and calls from within a state machine.
     const { requestCheck } = this.#options
     if (requestCheck !== null) built(() => requestCheck(encodeGroup([command])))
@@ -297,7 +276,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     return this.#service.backup()
   }
 
-  /** Returns the membership, even if the replica is not ready. */
+  /** Returns the membership, even if the replica is not ready. A follower lists no members. */
   members(): Members {
     return this.#service.members()
   }
@@ -349,18 +328,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   async drain(timeoutMs: number = DRAIN_TIMEOUT_MS): Promise<void> {
     if (typeof timeoutMs !== 'number' || !(timeoutMs >= 0))
       throw new EpaxosError(ErrorCode.configuration, `invalid drain timeout: must be 0 ms or more, got ${timeoutMs}`)
-    const runner = this.#runner
-    /** The last epoch in which another member could take the clients. */
-    let epoch: number | undefined
-    const mayMoveClients = () => {
-      const hasSuccessor = this.notReady === null && !runner.cluster.forWrites.includes(runner.id)
-      if (hasSuccessor) epoch = runner.members?.epoch
-      if (hasSuccessor || epoch === undefined || runner.isLeaving) return hasSuccessor
-      // No member is ready during a membership change, which is no reason to interrupt the running jobs.
-      return epoch !== runner.members?.epoch || !runner.member.options.epochs.isOpen
-    }
-    const isMember = () => this.#failure === null && this.#closing === null && !runner.isLeaving
-    await runner.shared.drain.run(timeoutMs, this.#clock, mayMoveClients, isMember)
+    await this.#service.drainClients(timeoutMs, () => this.#failure === null && this.#closing === null)
   }
 
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
@@ -378,8 +346,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   async #close(): Promise<void> {
     this.#stopTimers()
     try {
-      await this.#runner.close()
-      await this.#disk?.directory.close()
+      await this.#service.close()
     } finally {
       // A start in progress may still be restoring the machine.
       if (this.#options.machine.lifecycle !== undefined) await this.#starting?.catch(() => {})

@@ -15,6 +15,7 @@ import type { ServerKind } from '../transport/server.ts'
 import type { Announcement } from '../transport/transport.ts'
 import { whyNotAdvertised } from './base/addresses.ts'
 import type { Drain } from './base/drain.ts'
+import { warn } from './base/logger.ts'
 import type { MaxAllowances } from './base/max-allowances.ts'
 import { LAGGING, type NotReady, UNDERSIZED } from './base/not-ready.ts'
 import type {
@@ -28,9 +29,9 @@ import type {
   QuickStatus,
   ReadMode,
   Requester,
-  Requests,
   Respond,
   Resume,
+  Service,
   Status,
   Stream,
 } from './base/requests.ts'
@@ -48,17 +49,23 @@ import { ReadinessLog } from './readiness-log.ts'
 /** The status warning after a final backup. */
 const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos resume` to accept writes again'
 
+const NO_FOLLOWER = { followerAgeMs: null, followerLoads: 0, followerStreams: 0, followerForwarded: 0 }
+
 export interface ServiceOptions
   extends Pick<ResolvedOptions, 'machine' | 'clientUrl' | 'cluster' | 'durability' | 'engine' | 'logger'> {
   readonly security: Security
   readonly server: ServerKind
+  /** Why that server was chosen, for the log. */
+  readonly serverReason?: string
+  /** The data directory, which is closed with the service. */
+  readonly directory?: { close(): Promise<void> } | undefined
   /** The journal of the data directory, and the one that the options name; null for none. */
   readonly journal: JournalKind | null
   readonly namedJournal: JournalKind | null
 }
 
 /** The boundary of a replica: all that the servers and the public class `Replica` can ask of a running one. */
-export class ReplicaService implements Requests {
+export class ReplicaService implements Service {
   readonly machine: StateMachine
   readonly security: Security
   readonly clientUrl: string
@@ -66,7 +73,6 @@ export class ReplicaService implements Requests {
   readonly maxAllowances: MaxAllowances
   readonly drain: Drain
   readonly instances: Instances
-  /** Set once the state machine has released its resources, and must not be called any more. */
   isMachineClosed = false
   readonly #runner: EpochRunner
   readonly #options: ServiceOptions
@@ -100,6 +106,59 @@ export class ReplicaService implements Requests {
     const { warning } = this.#runner.reconfiguration
     if (warning !== null && warning !== this.#loggedWarning) this.#options.logger.warn({}, warning)
     this.#loggedWarning = warning
+  }
+
+  async start(): Promise<void> {
+    const { logger, durability, machine } = this.#options
+    const { server, serverReason: reason = '', journal } = this.#options
+    logger.info({ server, ...(reason !== '' && { reason }) }, 'selected the WebSocket server for the peer port')
+    if (machine.sizes === undefined) logger.info({}, 'no memory limit applies: the state machine has no sizes')
+    if (journal !== null) logger.info({ journal }, 'journal opened')
+    for (const warning of this.journalWarnings) warn(logger, warning)
+    if (durability === 'memory') {
+      logger.warn(
+        {},
+        'durability is memory: all data is lost when this process exits, and it must not be restarted with the same id',
+      )
+    }
+    try {
+      await this.#runner.start()
+    } catch (error) {
+      await this.#options.directory?.close()
+      throw error
+    }
+  }
+
+  async drainClients(timeoutMs: number, isRunning: () => boolean): Promise<void> {
+    const runner = this.#runner
+    /** The last epoch in which another member could take the clients. */
+    let epoch: number | undefined
+    const mayMoveClients = () => {
+      const hasSuccessor = this.notReady === null && !runner.cluster.forWrites.includes(runner.id)
+      if (hasSuccessor) epoch = runner.members?.epoch
+      if (hasSuccessor || epoch === undefined || runner.isLeaving) return hasSuccessor
+      // No member is ready during a membership change, which is no reason to interrupt the running jobs.
+      return epoch !== runner.members?.epoch || !runner.member.options.epochs.isOpen
+    }
+    const isMember = () => isRunning() && !runner.isLeaving
+    await runner.shared.drain.run(timeoutMs, runner.clock, mayMoveClients, isMember)
+  }
+
+  async close(): Promise<void> {
+    await this.#runner.close()
+    await this.#options.directory?.close()
+  }
+
+  get isLeaving(): boolean {
+    return this.#runner.isLeaving
+  }
+
+  readStale(command: Uint8Array): Uint8Array {
+    return this.#runner.requests.readStale(command)
+  }
+
+  serveFollower(group: Uint8Array, respond: Respond, account: Account): void {
+    this.#runner.shared.followers.request(group, respond, account)
   }
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
@@ -246,8 +305,9 @@ export class ReplicaService implements Requests {
 
   metrics(): Metrics {
     const certificateExpiresAtMs = this.security.tls?.expiresAtMs ?? null
-    const { metrics, requests } = this.#runner
-    return { ...metrics, ...requests.responses.metrics, ...this.budget.metrics, certificateExpiresAtMs }
+    const { metrics, requests, shared } = this.#runner
+    const ofPorts = { ...requests.responses.metrics, ...this.budget.metrics, ...shared.followers.metrics }
+    return { ...metrics, ...ofPorts, ...NO_FOLLOWER, certificateExpiresAtMs }
   }
 
   status(): Status {
@@ -286,6 +346,8 @@ export class ReplicaService implements Requests {
       journal,
       ...this.security.status,
       warnings: this.#warningsOf(metrics),
+      followers: this.#runner.shared.followers.status,
+      following: null,
     }
   }
 
@@ -324,9 +386,15 @@ export class ReplicaService implements Requests {
     if (members === null || this.clusterId === null || isSameClusterVersion(upgrade.highest, members.clusterVersion))
       return []
     const lacking = upgrade.lacking.map(({ id, address }) => `replica ${id} (${address})`)
+    const followers = this.#runner.shared.followers.lacking(upgrade.highest).join(', ')
+    const next =
+      followers === ''
+        ? 'run `epaxos upgrade`, or wait for the automatic upgrade (by default after a day)'
+        : `first start the new version on the followers ${followers}, which an upgrade would stop; the automatic one ` +
+          'waits at most a week for them, and `epaxos upgrade` does not wait'
     const todo =
       lacking.length === 0
-        ? 'run `epaxos upgrade`, or wait for the automatic upgrade (by default after a day)'
+        ? next
         : `first start the new version on ${lacking.join(', ')}`
     const [current, highest] = [clusterVersionText(members.clusterVersion), clusterVersionText(upgrade.highest)]
     return [`the cluster is at ${current} and can be upgraded to ${highest}: ${todo}`]

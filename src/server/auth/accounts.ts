@@ -5,6 +5,10 @@ import { decodeWatch, isWatch } from '../../consensus/execution/watch.ts'
 import { isLoopback } from '../../consensus/node/base/addresses.ts'
 import { type Logger, SILENT } from '../../consensus/node/base/logger.ts'
 import {
+  ANONYMOUS,
+  ANY_REQUESTER,
+  type FollowerPort,
+  type Login,
   type ReadMode,
   type Requester,
   type Requests,
@@ -26,6 +30,7 @@ import {
   type Exchange,
   ITERATIONS,
   KEY_BYTES,
+  keysOf,
   MAX_PASSWORD_BYTES,
   SALT_BYTES,
   verifyProof,
@@ -43,9 +48,13 @@ const MAX_NETWORKS = 10_000
  * Returns the secret of a client port, which is that of the replica by default. Throws an `EpaxosError` with code
  * `configuration` if it is too short, or if the host is beyond loopback and the secret or TLS is missing.
  */
-export function secretOfPort({ security }: Requests, host: string, given: Secrets | string | undefined): Secrets {
+export function secretOfPort({ security, follower }: Requests, host: string, given: Secrets | string | undefined): Secrets {
+  if (follower !== undefined && given !== undefined)
+    throw new EpaxosError(ErrorCode.configuration, 'invalid secret: the ports of a follower have that of the replica')
   const secret = given === undefined ? security.secrets : checkedSecrets(given)
-  if (secret === null && !isLoopback(host)) {
+  // A follower with a follower secret is never open: it admits the users of the cluster.
+  const isClosed = secret !== null || (follower !== undefined && security.followerSecrets !== null)
+  if (!isClosed && !isLoopback(host)) {
     const what = `a secret is required to serve clients on a non-loopback address (${host})`
     throw new EpaxosError(ErrorCode.configuration, what)
   }
@@ -75,6 +84,8 @@ export class Accounts {
   readonly #listeners = new Map<() => void, Principal>()
   readonly #logger: Logger
   #changes = 0
+  /** On a follower: the number of ways to get full access, as of the last {@link refresh}. */
+  #trusted = 0
   /** The users as of the last {@link refresh}. */
   #loggedUsers: ReadonlyMap<string, User> = new Map()
   #wasReady = false
@@ -91,12 +102,12 @@ export class Accounts {
     this.#users = localUsers(replica)
     this.#logger = logger
     this.secrets = secret
-    this.anonymous = new Principal(replica, this.#shards, null, () => this.isOpen)
+    this.anonymous = new Principal(replica, this.#shards, null, ANONYMOUS, () => this.isOpen)
   }
 
   /** Whether every client that reaches the port has full access. */
   get isOpen(): boolean {
-    return this.secrets === null && (this.#users?.size ?? 0) === 0
+    return this.secrets === null && (this.#users?.size ?? 0) === 0 && this.#replica.follower?.isOpen !== false
   }
 
   /** The principal of a client that has presented these bytes; null unless they are an accepted secret. */
@@ -104,14 +115,18 @@ export class Accounts {
     const given = digest(candidate)
     for (const secret of acceptedSecrets(this.secrets)) {
       const known = this.#administrators.get(secret) ?? this.#newAdministrator(secret)
-      if (timingSafeEqual(given, known.digest)) return known.principal
+      if (timingSafeEqual(given, known.digest)) return known.principal.isValid ? known.principal : null
     }
     return null
   }
 
   #newAdministrator(secret: Uint8Array): Administrator {
-    const isAccepted = () => this.secrets === secret || acceptedSecrets(this.secrets).includes(secret)
-    const made = { digest: digest(secret), principal: new Principal(this.#replica, this.#shards, null, isAccepted) }
+    const { follower } = this.#replica
+    const isAccepted = () =>
+      (this.secrets === secret || acceptedSecrets(this.secrets).includes(secret)) &&
+      (follower === undefined || follower.verdictOn(secret) === true)
+    const principal = new Principal(this.#replica, this.#shards, null, { id: secret, secret }, isAccepted)
+    const made = { digest: digest(secret), principal }
     this.#administrators.set(secret, made)
     return made
   }
@@ -119,7 +134,7 @@ export class Accounts {
   /** The principal, if this password was already verified from this network; otherwise null: call {@link login}. */
   known(name: string, password: string, address: string): Principal | null {
     const user = this.#knownFrom(networkOf(address), name)
-    return user !== undefined && this.#passwords.isKnown(password, user.credentials) ? this.#as(user) : null
+    return user !== undefined && this.#passwords.isKnown(password, user.credentials) ? this.#as(user, { password }) : null
   }
 
   /**
@@ -132,10 +147,10 @@ export class Accounts {
     const from = networkOf(address)
     for (let isRepeated = false; ; isRepeated = true) {
       const [user, credentials] = [this.#find(name), this.#credentialsOf(name)]
-      if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) return this.#finishLogin(undefined, name, from)
+      if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) return this.#finishLogin(undefined, name, from, {})
       const waitForSlot = async () => (isRepeated ? undefined : this.#attempts.waitForSlot(from, name))
       const isCorrect = await this.computed(this.#passwords.check(password, credentials, from, waitForSlot))
-      if (isCorrect || isRepeated) return this.#finishLogin(isCorrect ? user : undefined, name, from)
+      if (isCorrect || isRepeated) return this.#finishLogin(isCorrect ? user : undefined, name, from, { password })
       await this.#refuseUnlessOutdated(credentials, name, from)
     }
   }
@@ -178,9 +193,11 @@ export class Accounts {
     const { user: name, salt } = exchange
     const from = networkOf(address)
     const known = this.#knownFrom(from, name)
+    const relayed = async (credentials: Credentials) =>
+      this.#replica.follower === undefined ? {} : { keys: await this.computed(keysOf(credentials, exchange, proof)) }
     if (known !== undefined) {
       const signature = await this.computed(verifyProof(known.credentials, exchange, proof))
-      if (signature !== null) return { principal: this.#as(known), signature }
+      if (signature !== null) return { principal: this.#as(known, await relayed(known.credentials)), signature }
     }
     await this.#attempts.waitForSlot(from, name)
     const [user, credentials] = [this.#find(name), this.#credentialsOf(name)]
@@ -190,7 +207,7 @@ export class Accounts {
       await this.#refuseUnlessOutdated({ ...credentials, salt }, name, from)
       return null
     }
-    const principal = this.#finishLogin(signature === null ? undefined : user, name, from)
+    const principal = this.#finishLogin(signature === null ? undefined : user, name, from, await relayed(credentials))
     return { principal, signature: signature as Uint8Array }
   }
 
@@ -221,9 +238,22 @@ export class Accounts {
   /** Logs user changes and notifies the listeners of invalid principals. Call it after each turn of the replica. */
   refresh(): void {
     const users = this.#users
+    if (this.#replica.follower !== undefined) this.#refreshTrust(this.#replica.follower)
     if (users === null || users.changes === this.#changes) return
     this.#changes = users.changes
     this.#logChanges(users.all)
+    this.#endInvalid()
+  }
+
+  /** The members may stop accepting a secret, or clients without one. */
+  #refreshTrust(follower: FollowerPort): void {
+    const trusted = acceptedSecrets(this.secrets).filter((secret) => follower.verdictOn(secret)).length + Number(this.isOpen)
+    const isFewer = trusted < this.#trusted
+    this.#trusted = trusted
+    if (isFewer) this.#endInvalid()
+  }
+
+  #endInvalid(): void {
     for (const [listener, principal] of [...this.#listeners]) if (!principal.isValid) this.#end(listener)
   }
 
@@ -247,18 +277,21 @@ export class Accounts {
 
   /** The user, if its password was already verified from this network. */
   #knownFrom(network: string, name: string): User | undefined {
-    const user = this.#users?.find(name)
+    const user = this.#replica.follower?.notReadable ? undefined : this.#users?.find(name)
     return user !== undefined && this.#knownNetworks.get(user.credentials)?.has(network) === true ? user : undefined
   }
 
-  #as(user: User): Principal {
-    return new Principal(this.#replica, this.#shards, user)
+  /** Only a follower keeps the proof, to repeat it to a member. */
+  #as(user: User, proof: Proof): Principal {
+    const login = this.#replica.follower && { id: user.credentials, user: user.name, ...proof }
+    return new Principal(this.#replica, this.#shards, user, login)
   }
 
   #find(name: string): User | undefined {
     const users = this.#users
     const { notReady } = this.#replica
-    const user = users?.find(name)
+    // The users of a follower that is loading may be arbitrarily old.
+    const user = this.#replica.follower?.notReadable ? undefined : users?.find(name)
     if (user === undefined && notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady.text)
     return user
   }
@@ -302,7 +335,7 @@ export class Accounts {
     return this.#nextRead
   }
 
-  #finishLogin(user: User | undefined, name: string, address: string): Principal {
+  #finishLogin(user: User | undefined, name: string, address: string, proof: Proof): Principal {
     if (user === undefined) {
       this.#attempts.failed(address, name)
       throw unauthorized()
@@ -311,9 +344,11 @@ export class Accounts {
     const knownNetworks = this.#knownNetworks.get(user.credentials) ?? new Set()
     this.#knownNetworks.set(user.credentials, knownNetworks.add(address))
     if (knownNetworks.size > MAX_NETWORKS) knownNetworks.delete(knownNetworks.values().next().value as string)
-    return this.#as(user)
+    return this.#as(user, proof)
   }
 }
+
+type Proof = Pick<Login, 'password' | 'keys'>
 
 interface Administrator {
   readonly digest: Uint8Array
@@ -341,9 +376,15 @@ export class Principal {
   readonly #users: Users | null
   readonly #shards: ShardMap | null
   readonly #isTrusted: () => boolean
+  /** Absent on a member. */
+  readonly #login: Login | undefined
 
-  /** @param isTrusted whether a principal without a user has full access */
-  constructor(replica: Requests, shards: ShardMap | null, user: User | null, isTrusted: () => boolean = () => false) {
+  /**
+   * @param login what a follower presents to a member for this client
+   * @param isTrusted whether a principal without a user has full access
+   */
+  constructor(replica: Requests, shards: ShardMap | null, user: User | null, login?: Login, isTrusted: () => boolean = () => false) {
+    this.#login = replica.follower && login
     this.#shards = shards
     this.#replica = replica
     this.#users = localUsers(replica)
@@ -389,12 +430,16 @@ export class Principal {
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
     const passed = this.#authorize(group, respond)
-    if (passed !== null) this.#replica.submit(passed, this.#recheckOnResponse(group, respond), requester)
+    if (passed !== null) this.#replica.submit(passed, this.#recheckOnResponse(group, respond), this.#named(requester))
   }
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void {
     const passed = this.#authorize(group, respond)
-    if (passed !== null) this.#replica.read(passed, mode, this.#recheckOnResponse(group, respond), min, requester)
+    if (passed !== null) this.#replica.read(passed, mode, this.#recheckOnResponse(group, respond), min, this.#named(requester))
+  }
+
+  #named(requester: Requester | undefined): Requester | undefined {
+    return this.#login === undefined ? requester : { ...(requester ?? ANY_REQUESTER), login: this.#login }
   }
 
   /** Returns the group to send to the replica, or null after refusing it. */
@@ -414,7 +459,8 @@ export class Principal {
           'malformed request: expected a list of commands, and nothing after it',
         )
       if (!roles.has(Role.admin)) this.#checkAll(group, roles)
-      return user === null ? group : ownSession(user, group)
+      // The member to which a follower forwards the group renames its session.
+      return user === null || this.#login !== undefined ? group : ownSession(user, group)
     } catch (error) {
       respond(refusalBy(error))
       return null

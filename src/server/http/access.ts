@@ -20,6 +20,7 @@ export class Access {
   readonly #host: string
   readonly #scheme: string
   readonly #accounts: Accounts
+  readonly #replica: Requests
   /** The paths that need no authentication. */
   readonly openPaths: readonly string[]
 
@@ -35,6 +36,7 @@ export class Access {
     this.#host = host
     this.#scheme = replica.security.tls === null ? 'http' : 'https'
     this.#accounts = accounts
+    this.#replica = replica
     if (replica.clientUrl !== '') this.#allow(replica.clientUrl.replace(/^ws/, 'http'))
     for (const origin of origins) this.#allow(origin)
   }
@@ -85,6 +87,8 @@ export class Access {
     if (name !== undefined && password !== undefined) {
       return accounts.known(name, password, address) ?? accounts.login(name, password, address)
     }
+    const loading = this.#replica.follower?.notReadable
+    if (loading) throw new EpaxosError(ErrorCode.notReady, loading.text)
     const why = 'missing or invalid credentials: send Authorization: Bearer SECRET, or Bearer USER:PASSWORD'
     throw new EpaxosError(ErrorCode.unauthorized, why)
   }

@@ -56,6 +56,9 @@ const MAX_BACKUPS = 2
 /** The paths that are served even if the memory budget has no room for another connection. */
 const HEALTH_CHECKS: readonly string[] = ['livez', 'readyz', 'metrics']
 
+/** The dashboard and the paths that administer the cluster. */
+const ONLY_ON_MEMBERS: readonly string[] = ['page', 'events', 'instances', 'members', 'backup', 'users', 'user']
+
 /** The parts of the client port that the routes use. */
 interface ClientPort {
   readonly replica: Requests
@@ -138,6 +141,8 @@ export class Routes {
         Allow: allowed,
       })
     }
+    if (replica.follower !== undefined && ONLY_ON_MEMBERS.includes(target.name))
+      throw replica.follower.refusal('this path')
     if (isOfStore && localUsers(replica) === null) {
       throw new EpaxosError(
         ErrorCode.notFound,
@@ -225,6 +230,8 @@ export class Routes {
       return reply.refuse(ErrorCode.notReady, 'warming up; client requests are already served')
     const { id, forWrites } = this.#replica
     if (!isForWrites || (id !== null && forWrites.includes(id))) return reply.json({ ready: true })
+    // A follower is no target for proxies that send Redis writes.
+    if (this.#replica.follower) return reply.refuse(ErrorCode.notReady, this.#replica.follower.refusal('all writes').message)
     reply.refuse(ErrorCode.diskFull, 'this replica is not accepting writes, but other replicas are')
   }
 

@@ -22,7 +22,8 @@ import { less } from '../../consensus/flow/miscounts.ts'
 import { OVERDUE } from '../../consensus/flow/scheduler.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
 import type { GroupResponse, Requests } from '../../consensus/node/base/requests.ts'
-import { acceptedSecrets, type Secrets } from '../../consensus/tls/secrets.ts'
+import { isFollowRequest } from '../../consensus/node/followers/messages.ts'
+import { acceptedSecrets, onSecretRemoved, type Secrets } from '../../consensus/tls/secrets.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
 import { readU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -86,6 +87,19 @@ type ClientSocket = Omit<AcceptedSocket, 'ping' | 'isSecure' | 'certificateCover
 /** The identity of a client: it passes on the requests that the client may make. */
 type Principal = Pick<Requests, 'submit' | 'read'>
 
+/** The follower secret admits nothing but the requests of followers, which do not pass through a principal. */
+const FOLLOWER: Principal = {
+  submit: (_, respond) => respond(refusal(ErrorCode.forbidden, 'permission denied: the follower secret only lets a follower replicate')),
+  read: (group, _, respond) => FOLLOWER.submit(group, respond),
+}
+
+function refusal(code: ErrorCode, message: string): GroupResponse {
+  return { outcome: 'refused', code, message }
+}
+
+/** The id in the welcome of a follower, which no member has. */
+const FOLLOWER_ID = 0xffff_ffff
+
 /** Decides who a client is. See `Accounts` (server/auth), which implements it for a port. */
 export interface Authenticator {
   readonly isOpen: boolean
@@ -112,6 +126,8 @@ class ClientConnection {
   needsEmptyValues = false
   /** The client's identity, once it is admitted. */
   principal: Principal
+  /** Whether it has presented the follower secret or the cluster secret, or needs none. No user may follow. */
+  mayFollow = false
   /** The SCRAM exchange with a client that has sent a username. */
   exchange: (Exchange & { readonly isRepeated: boolean }) | null = null
   handshakeTimer: Timer | null = null
@@ -209,9 +225,10 @@ export class ClientWebSockets {
       if (connection.stage === 'admitted') this.#enqueue(connection, this.#welcome())
   }
 
-  /** Call only when the replica has an id and a cluster id, which holds for every admitted client. */
+  /** Call only when the replica has a cluster id, which holds for every admitted client. */
   #welcome(proof: Uint8Array = new Uint8Array(0)): Uint8Array {
-    const { id, clientUrls, clusterId } = this.#replica as Requests & { id: number; clusterId: string }
+    const { clientUrls, clusterId } = this.#replica as Requests & { clusterId: string }
+    const id = this.#replica.id ?? FOLLOWER_ID
     const { epoch, leaving } = this.#replica.members()
     const otherMachine = localUsers(this.#replica) === null
     return encodeWelcome({ version: CLIENT_VERSION, id, clientUrls, clusterId, epoch, leaving, proof, otherMachine })
@@ -355,13 +372,18 @@ export class ClientWebSockets {
       )
     }
     connection.needsEmptyValues = version === 8
+    const loading = this.#replica.follower?.notReadable
+    if (loading) return this.#refuse(connection, ErrorCode.notReady, loading.text)
     if (user !== '') return this.#onUser(connection, hello)
+    connection.mayFollow = connection.exchange === null
     if (this.#accounts.isOpen) return this.#admit(connection, clusterId, this.#accounts.anonymous)
     connection.stage = 'proving'
-    const secrets = acceptedSecrets(this.#accounts.secrets)
+    const ofFollowers = this.#replica.follower ? [] : acceptedSecrets(this.#replica.security.followerSecrets)
+    const secrets = [...ofFollowers, ...acceptedSecrets(this.#accounts.secrets)]
     const proving = secrets.map((secret) => proofOf(secret, connection.nonce))
     const expected = await this.#accounts.computed(Promise.all(proving))
     const proved = secrets[expected.findIndex((one) => proof.length === one.length && timingSafeEqual(proof, one))]
+    if (proved !== undefined && ofFollowers.includes(proved)) return this.#admitFollower(connection, clusterId, proved)
     const principal = proved === undefined ? null : this.#accounts.administrator(proved)
     if (principal !== null) this.#admit(connection, clusterId, principal)
     else
@@ -370,6 +392,16 @@ export class ClientWebSockets {
         ErrorCode.unauthorized,
         'missing or invalid credentials: a secret, or a username and password, is required',
       )
+  }
+
+  #admitFollower(connection: ClientConnection, clusterId: string, secret: Uint8Array): void {
+    const { followerSecrets } = this.#replica.security
+    const check = () => {
+      if (!acceptedSecrets(followerSecrets).includes(secret)) this.#drop(connection, 'follower secret was removed')
+    }
+    this.#admit(connection, clusterId, FOLLOWER)
+    if (connection.socket !== null) connection.unsubscribe = onSecretRemoved(followerSecrets, check)
+    check()
   }
 
   /** A user's first hello carries a nonce; the second, after another challenge, carries the proof. */
@@ -408,7 +440,7 @@ export class ClientWebSockets {
   #admit(connection: ClientConnection, expected: string, principal: Principal, proof?: Uint8Array): void {
     if (connection.socket === null) return
     const { id, clusterId, notReady } = this.#replica
-    if (id === null) return this.#refuse(connection, ErrorCode.notReady, 'this replica has not joined a cluster yet')
+    if (id === null && this.#replica.follower === undefined) return this.#refuse(connection, ErrorCode.notReady, 'this replica has not joined a cluster yet')
     if (clusterId === null) return this.#refuse(connection, ErrorCode.notReady, 'the cluster is not bootstrapped yet')
     if (expected !== '' && expected !== clusterId) {
       return this.#refuse(connection, ErrorCode.foreignCluster, `this replica belongs to another cluster: ${clusterId}`)
@@ -419,7 +451,7 @@ export class ClientWebSockets {
     this.#endHandshake(connection)
     connection.stage = 'admitted'
     connection.principal = principal
-    connection.unsubscribe = this.#accounts.onInvalidated(principal, () =>
+    if (principal !== FOLLOWER) connection.unsubscribe = this.#accounts.onInvalidated(principal, () =>
       this.#drop(connection, 'user was changed or removed, or secret was removed'),
     )
     connection.socket.markAuthenticated()
@@ -460,7 +492,10 @@ export class ClientWebSockets {
     }
     const { principal, account } = connection
     const requester = { acceptsLargeReplies: false, account }
-    if (consistency !== 'log') principal.read(group, consistency, respond, min, requester)
+    if (isFollowRequest(group)) {
+      if (connection.mayFollow) this.#replica.serveFollower(group, respond, account)
+      else respond(refusal(ErrorCode.forbidden, 'permission denied: following needs the follower secret'))
+    } else if (consistency !== 'log') principal.read(group, consistency, respond, min, requester)
     else principal.submit(group, respond, ordered ? { ...requester, stream: 'session' } : requester)
   }
 

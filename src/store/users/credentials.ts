@@ -74,25 +74,32 @@ export interface Exchange {
  * Computes the client's proof, which is valid for this exchange only, and the signature that the server must return.
  */
 export async function proveUser(
-  salted: Uint8Array,
+  salted: Uint8Array | UserKeys,
   exchange: Exchange,
 ): Promise<{ readonly proof: Uint8Array; readonly signature: Uint8Array }> {
-  const clientKey = await hmac(salted, CLIENT_KEY)
+  const { clientKey, serverKey } =
+    'clientKey' in salted ? salted : { clientKey: await hmac(salted, CLIENT_KEY), serverKey: await hmac(salted, SERVER_KEY) }
   const message = messageOf(exchange)
   const proof = xor(clientKey, await hmac(await sha256(clientKey), message))
-  return { proof, signature: await hmac(await hmac(salted, SERVER_KEY), message) }
+  return { proof, signature: await hmac(serverKey, message) }
+}
+
+/** What a salted password gives, and what a server knows once it has verified a proof. They suffice to log in. */
+export interface UserKeys {
+  readonly clientKey: Uint8Array
+  readonly serverKey: Uint8Array
+}
+
+/** Returns the keys behind a proof. They are the user's only if the proof is right. */
+export async function keysOf({ storedKey, serverKey }: Credentials, exchange: Exchange, proof: Uint8Array): Promise<UserKeys> {
+  return { clientKey: xor(await hmac(storedKey, messageOf(exchange)), proof), serverKey }
 }
 
 /** Verifies a client's proof, and returns the server's signature; null if the proof is wrong. */
-export async function verifyProof(
-  { storedKey, serverKey }: Credentials,
-  exchange: Exchange,
-  proof: Uint8Array,
-): Promise<Uint8Array | null> {
-  const message = messageOf(exchange)
-  const clientKey = xor(await hmac(storedKey, message), proof)
-  const isValid = proof.length === KEY_BYTES && areEqual(await sha256(clientKey), storedKey)
-  return isValid ? hmac(serverKey, message) : null
+export async function verifyProof(credentials: Credentials, exchange: Exchange, proof: Uint8Array): Promise<Uint8Array | null> {
+  const { clientKey, serverKey } = await keysOf(credentials, exchange, proof)
+  const isValid = proof.length === KEY_BYTES && areEqual(await sha256(clientKey), credentials.storedKey)
+  return isValid ? hmac(serverKey, messageOf(exchange)) : null
 }
 
 /** Compares in constant time. */

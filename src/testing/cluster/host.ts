@@ -5,11 +5,13 @@ import { PLATFORM, type ReplicaPlatform } from '../../consensus/node/platform.ts
 import type { ChosenServer } from '../../consensus/transport/server.ts'
 import { loadEngine } from '../../core/engine/index.ts'
 import { Replica } from '../../embedded/replica.ts'
+import type { FollowerPlatform } from '../../follower/follower.ts'
 import { IN_PROCESS } from '../../store/base/in-process.ts'
 import type { Random } from '../base/random.ts'
 import type { MemoryNetwork } from '../memory/memory-network.ts'
 import { MemoryTransport } from '../memory/memory-transport.ts'
 import type { DemandTime } from './demand-time.ts'
+import { followerClient, type Reach } from './follower-client.ts'
 import { MemoryDirectory } from './memory-directory.ts'
 import { ProcessClock } from './process-clock.ts'
 
@@ -48,11 +50,16 @@ export class Host<Machine extends StateMachine> {
     return this.#clocks !== null && !this.replica[IN_PROCESS]().closing.aborted
   }
 
-  /** Starts a replica on the disk, as `Replica.open` does. The host must be off, and stays off if this rejects. */
-  async start(options: ReplicaOptions<Machine>): Promise<void> {
+  /**
+   * Starts a replica on the disk, as `Replica.open` does. The host must be off, and stays off if this rejects.
+   *
+   * @param reach for a follower: returns the member at a URL, or null while that is down or cut off
+   */
+  async start(options: ReplicaOptions<Machine>, reach: Reach = () => null): Promise<void> {
     const { time, random, network } = this.#surroundings
     const clocks = new ProcessClock(time, random.next)
-    const platform: ReplicaPlatform = {
+    const platform: ReplicaPlatform & FollowerPlatform = {
+      client: followerClient(clocks, random, reach),
       clock: clocks.clock,
       runtime: clocks.runtime,
       random: random.next,

@@ -1,5 +1,6 @@
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { StateMachine } from '../../consensus/execution/machine.ts'
+import { MAX_FOLLOWERS } from '../../consensus/node/followers/follower-feed.ts'
 import type { ReplicaOptions } from '../../consensus/node/options.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { loadEngine } from '../../core/engine/index.ts'
@@ -36,6 +37,8 @@ export interface TestClusterOptions<Machine extends StateMachine = StateMachine>
   readonly machine: MachineSource<Machine>
   /** The number of replicas. Default 3. */
   readonly replicas?: number | undefined
+  /** The number of followers (docs/followers.md). Their ids come after those of the replicas. Default 0. */
+  readonly followers?: number | undefined
   /** Decides the delays of the network and the disks, and what a crash loses: 0 to 2³² − 1. Default 1. */
   readonly seed?: number | undefined
 }
@@ -50,8 +53,9 @@ export interface TestClusterOptions<Machine extends StateMachine = StateMachine>
 export interface TestCluster<Machine extends StateMachine = StateMachine> {
   /** Returns the replica with an id from 0. After a crash it is closed, and a restart replaces it with a new object. */
   replica(id: number): Replica<Machine>
-  /** The current {@link replica} of each id. */
+  /** The current {@link replica} of each member, and of each follower. */
   readonly replicas: readonly Replica<Machine>[]
+  readonly followers: readonly Replica<Machine>[]
   /** The wall-clock time of the replicas, in ms since 1970. It starts at 2030-01-01. */
   readonly now: number
   /**
@@ -97,16 +101,17 @@ export interface TestCluster<Machine extends StateMachine = StateMachine> {
 export async function testCluster<Machine extends StateMachine>(
   options: TestClusterOptions<Machine>,
 ): Promise<TestCluster<Machine>> {
-  assertNames('testCluster', options, ['machine', 'replicas', 'seed', ...SHARED], ErrorCode.configuration)
-  const { machine, replicas = 3, seed = 1, ...shared } = options
+  assertNames('testCluster', options, ['machine', 'replicas', 'followers', 'seed', ...SHARED], ErrorCode.configuration)
+  const { machine, replicas = 3, followers = 0, seed = 1, ...shared } = options
   assertInteger('replicas', replicas, 1, MAX_REPLICAS)
+  assertInteger('followers', followers, 0, MAX_FOLLOWERS)
   assertInteger('seed', seed, 0, 2 ** 32 - 1)
   if (shared.onFailure !== undefined && typeof shared.onFailure !== 'function')
     throw invalid(`onFailure: must be a function, got ${typeof shared.onFailure}`)
   const nextMachine = machinesOf(machine)
   // The first engine of a process takes real time to compile, during which virtual time must not pass.
   await loadEngine({ replicas })
-  const cluster = new Cluster(replicas, new Random(seed), shared, nextMachine)
+  const cluster = new Cluster(replicas, followers, new Random(seed), shared, nextMachine)
   await cluster.start()
   return cluster
 }
@@ -121,6 +126,8 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   readonly #time = new DemandTime()
   readonly #network: MemoryNetwork
   readonly #hosts: readonly Host<Machine>[]
+  /** The number of hosts that have members. The others have followers. */
+  readonly #members: number
   readonly #options: SharedOptions
   /** The release that is deployed on each host. */
   readonly #releases: Release<Machine>[]
@@ -129,7 +136,7 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   #closing: Promise<void> | null = null
   readonly #failures: Error[] = []
 
-  constructor(replicas: number, random: Random, options: SharedOptions, release: Release<Machine>) {
+  constructor(replicas: number, followers: number, random: Random, options: SharedOptions, release: Release<Machine>) {
     const time = this.#time
     const network = new MemoryNetwork({
       schedule: (ms, action) => time.after(ms, action),
@@ -137,7 +144,8 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
       random: random.next,
     })
     this.#network = network
-    this.#hosts = Array.from({ length: replicas }, () => new Host<Machine>({ time, network, random }))
+    this.#members = replicas
+    this.#hosts = Array.from({ length: replicas + followers }, () => new Host<Machine>({ time, network, random }))
     this.#options = options
     this.#releases = this.#hosts.map(() => release)
   }
@@ -159,7 +167,11 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   }
 
   get replicas(): readonly Replica<Machine>[] {
-    return this.#hosts.map(({ replica }) => replica)
+    return this.#hosts.slice(0, this.#members).map(({ replica }) => replica)
+  }
+
+  get followers(): readonly Replica<Machine>[] {
+    return this.#hosts.slice(this.#members).map(({ replica }) => replica)
   }
 
   get now(): number {
@@ -249,8 +261,18 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   async #start(id: number): Promise<void> {
     const options = { ...this.#options, machine: (this.#releases[id] as Release<Machine>)() }
     const { onFailure = (error: Error) => void this.#failures.push(error) } = options
-    const peers = this.#hosts.map((_, at) => `127.0.0.1:${7101 + at}`)
-    await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })
+    const peers = Array.from({ length: this.#members }, (_, at) => `127.0.0.1:${7101 + at}`)
+    if (id < this.#members) return await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })
+    const follow = peers.map((peer) => `ws://${peer}/client`)
+    const reach = (url: string) => {
+      const member = follow.indexOf(url)
+      return this.#reaches(id, member) ? this.#host(member).replica : null
+    }
+    await this.#host(id).start({ ...options, follow, ordered: false, onFailure }, reach)
+  }
+
+  #reaches(from: number, to: number): boolean {
+    return this.#hosts[to]?.isRunning === true && this.#network.cutBetween(from, to) === null
   }
 
   async #untilReady(): Promise<void> {
@@ -267,11 +289,14 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   #whyNotReady(): string | null {
     for (const [id, { isRunning, replica }] of this.#hosts.entries()) {
       if (!isRunning) continue
+      if (id >= this.#members) {
+        const hasSource = this.replicas.some((member, at) => this.#reaches(id, at) && member.notReady === null)
+        if (hasSource && replica.notReady !== null) return `follower ${id} is not ready: ${replica.notReady}`
+        continue
+      }
       const { members, leaving } = replica.members()
       if (members.length === 0) return `replica ${id} is not ready: ${replica.notReady}`
-      const reachable = members.filter(
-        (member) => this.#hosts[member.id]?.isRunning === true && this.#network.cutBetween(id, member.id) === null,
-      )
+      const reachable = members.filter((member) => this.#reaches(id, member.id))
       if (leaving || 2 * reachable.length <= members.length) continue
       const reason = replica.notReady ?? (reachable.every(({ up }) => up) ? null : 'a link to a peer is down')
       if (reason !== null) return `replica ${id} is not ready: ${reason}`

@@ -119,6 +119,10 @@ export class FakeRequests implements Requests {
     return null
   }
 
+  serveFollower(): void {
+    throw new Error('a fake replica has no followers')
+  }
+
   submit(group: Uint8Array, respond: Respond): void {
     if (this.notReady !== null) {
       this.refused++
@@ -168,6 +172,8 @@ export class FakeRequests implements Requests {
       server: 'node',
       journal: 'file',
       ...this.security.status,
+      followers: [],
+      following: null,
     }
   }
 

@@ -32,6 +32,7 @@ import { CONTRACT } from './replica/contract.ts'
 import { COST } from './replica/cost.ts'
 import { DIVERGENCE } from './replica/divergence.ts'
 import { EXECUTION } from './replica/execution.ts'
+import { FOLLOWERS } from './replica/followers.ts'
 import { FORMATS } from './replica/formats.ts'
 import { KEY_TIMES } from './replica/key-times.ts'
 import { LONG_STRINGS } from './replica/long-strings.ts'
@@ -87,4 +88,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...REGIONS,
   ...STREAM_RULES,
   ...SHARDS,
+  ...FOLLOWERS,
 ]

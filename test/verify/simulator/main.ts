@@ -72,6 +72,7 @@ const ENGINES: Readonly<Record<string, readonly EngineMaker[]>> = {
 /** `--only` takes one of these, or several with commas between them. */
 const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   messages: ({ applications }) => applications?.scenarios.includes('messages') === true,
+  followers: ({ applications }) => applications?.scenarios.includes('followers') === true,
   upgrades: ({ upgrades }) => upgrades !== undefined,
   collections: ({ strings }) => strings !== undefined,
   long: ({ strings }) => strings?.longKeyBytes !== undefined,

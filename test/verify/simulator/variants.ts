@@ -214,7 +214,8 @@ export function withApplications(options: Options): Options {
   const few = { ...strings, clients: 1, thinkMs: 200 }
   const drawn = drawApplications(random)
   const atomic = stream(options.seed, 'atomic reads').chance(0.3) ? (['atomic'] as const) : []
-  const applications = { ...drawn, scenarios: [...drawn.scenarios, ...atomic] }
+  const followers = stream(options.seed, 'followers').chance(0.4) ? (['followers'] as const) : []
+  const applications = { ...drawn, scenarios: [...drawn.scenarios, ...atomic, ...followers] }
   return mostlyAvailable({ ...options, strings: few, applications }, random)
 }
 

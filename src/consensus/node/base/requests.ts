@@ -109,6 +109,49 @@ export interface Requester {
   readonly profiles?: unknown[]
   /** Set by the replica: when a group that waits for a change of epoch arrived, in ms. Its timeout runs from then. */
   readonly sinceMs?: number
+  /** On a follower: how its client has authenticated. Without it, nothing is forwarded. */
+  readonly login?: Login
+}
+
+/** What a client has proved to a follower, which proves the same to a member. It is empty on an open port. */
+export interface Login {
+  /** The clients with the same id have proved the same credential, and share a connection. */
+  readonly id: object
+  readonly secret?: Uint8Array
+  readonly user?: string
+  /** A user has a password, or the keys that are known after a SCRAM exchange. */
+  readonly password?: string
+  readonly keys?: { readonly clientKey: Uint8Array; readonly serverKey: Uint8Array }
+}
+
+export const ANONYMOUS: Login = { id: {} }
+
+/** What the ports must know about a follower. */
+export interface FollowerPort {
+  /** The client URL of the member that it follows; null if there is none. */
+  readonly source: string | null
+  /** Null if the local state, with its users, may be read; otherwise the reason. */
+  readonly notReadable: NotReady | null
+  /** Whether the members need no authentication. */
+  readonly isOpen: boolean
+  /** The login of the application that embeds the follower. */
+  readonly ownLogin: Login
+  /** Whether the members accept one of `Security.secrets`; undefined until one has been asked. */
+  verdictOn(secret: Uint8Array): boolean | undefined
+  /** The error, with code `read_only`, for what only members serve. It names one. */
+  refusal(what: string): EpaxosError
+}
+
+/** A follower, as a member that it is connected to sees it. */
+export interface FollowerStatus {
+  /** Its advertised URL, or else its host name. */
+  readonly name: string
+  /** The highest cluster version that it supports. */
+  readonly known: ClusterVersion
+  /** Its lag: the age of its state in ms, as it last reported. Null while it loads. */
+  readonly ageMs: number | null
+  /** Whether this member is its source. */
+  readonly isStreaming: boolean
 }
 
 /**
@@ -257,6 +300,10 @@ export interface Status extends StatusMetrics {
   readonly secrets: readonly string[]
   /** Human-readable warnings for the operator. */
   readonly warnings: readonly string[]
+  /** The followers that are connected to this member. */
+  readonly followers: readonly FollowerStatus[]
+  /** On a follower: the URL of its source, the age of its state in ms, and how often it has loaded a checkpoint. */
+  readonly following: { readonly source: string | null; readonly ageMs: number | null; readonly loads: number } | null
 }
 
 /** The fields of {@link Status} that are cheap to compute. */
@@ -285,6 +332,8 @@ export interface Requests {
   readonly machine: StateMachine
   /** The TLS configuration of all servers of the replica. Each server registers its listen address here. */
   readonly security: Security
+  /** Absent on a member. */
+  readonly follower?: FollowerPort
   /** Every port reserves from it what it holds for its clients. */
   readonly budget: MemoryBudget
   /** See `ReplicaOptions.requestTimeoutMs`. */
@@ -331,6 +380,9 @@ export interface Requests {
    * the commands with the status `deferred` again, before any later ones.
    */
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void
+
+  /** Handles a request of a follower (followers/messages.ts), which the port has authorized. Responds once. */
+  serveFollower(group: Uint8Array, respond: Respond, account: Account): void
 
   /** Borrows a stream. Returns null if too many are in use, or if the replica has never been a member. */
   openStream(): Stream | null
@@ -439,6 +491,20 @@ export interface Requests {
    * remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
    */
   onOutage(listener: (isCutOff: boolean) => void): () => void
+}
+
+/** All that the public class `Replica` needs of a member or a follower. It documents the methods. */
+export interface Service extends Requests {
+  /** Set once the state machine has released its resources, and must not be called any more. */
+  isMachineClosed: boolean
+  /** See {@link Members.leaving}. */
+  readonly isLeaving: boolean
+  /** Releases what it has opened if it rejects. */
+  start(): Promise<void>
+  readStale(command: Uint8Array): Uint8Array
+  /** @param isRunning whether the replica has neither failed nor begun to close */
+  drainClients(timeoutMs: number, isRunning: () => boolean): Promise<void>
+  close(): Promise<void>
 }
 
 /** The key under which a `Replica` has its {@link Requests}. It is a symbol, because they are not a public API. */

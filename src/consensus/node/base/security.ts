@@ -24,6 +24,8 @@ export class Security {
   /** Null without TLS. */
   readonly tls: Credentials | null
   readonly secrets: Secrets
+  /** What followers present to members. A follower's own ports do not accept it. */
+  readonly followerSecrets: Secrets
   /** Whether listening beyond loopback needs TLS. */
   readonly requiresTls: boolean
   readonly #secretFile: SecretFile | null
@@ -33,7 +35,8 @@ export class Security {
   readonly #loggedAtMs = new Map<string, number>()
   #isRefreshing = false
 
-  constructor(tls: Credentials | null, logger: Logger, secrets: Secrets = null, requiresTls = false) {
+  constructor(tls: Credentials | null, logger: Logger, secrets: Secrets = null, requiresTls = false, followerSecrets: Secrets = null) {
+    this.followerSecrets = followerSecrets
     this.secrets = secrets
     this.requiresTls = requiresTls
     this.#secretFile = secrets instanceof SecretFile ? secrets : null
@@ -43,7 +46,7 @@ export class Security {
 
   /** Human-readable warnings for the operator. */
   get warnings(): readonly string[] {
-    return [this.#plain, this.#expiry, this.#refusal, this.#secretRefusal].filter((warning) => warning !== null)
+    return [this.#plain, this.#expiry, this.#refusal, this.#secretRefusal, this.#followerSecretRefusal].filter((warning) => warning !== null)
   }
 
   /** The security fields of `GET /status`. */
@@ -62,9 +65,12 @@ export class Security {
     if (!isLoopback(host)) this.#exposed.add(audience)
   }
 
-  /** Loads the secret file, if there is one. An invalid file results in a warning. */
+  /** Loads the secret files, if there are any. An invalid file results in a warning. */
   async reloadSecrets(): Promise<void> {
     if (await this.#secretFile?.reload()) this.#logger.info({ fingerprints: this.status.secrets }, 'new secrets loaded')
+    const { followerSecrets } = this
+    if (followerSecrets instanceof SecretFile && (await followerSecrets.reload()))
+      this.#logger.info({}, 'new follower secrets loaded')
   }
 
   /** Loads the secret file and the TLS files if they have changed. Invalid files result in a warning. */
@@ -105,6 +111,11 @@ export class Security {
   get #secretRefusal(): string | null {
     const refusal = this.#secretFile?.refusal ?? null
     return refusal && `failed to reload the secret file; still using the old secrets: ${refusal}`
+  }
+
+  get #followerSecretRefusal(): string | null {
+    const refusal = this.followerSecrets instanceof SecretFile ? this.followerSecrets.refusal : null
+    return refusal && `failed to reload the follower secret file; still using the old secrets: ${refusal}`
   }
 
   get #expiry(): string | null {

@@ -36,6 +36,7 @@ export interface CatchUpOptions extends PartOptions {
   readonly listener: { asked(peer: number, ask: CheckpointAsk): void; readonly feed: { skipsAhead(): void } | null }
   readonly readiness: { restart(): void }
   readonly watches: { restart(): void }
+  readonly followers: { reset(): void }
   /** The parts that hold requests which would read the state later. */
   readonly readers: readonly Required<Pick<TurnPart, 'abandon'>>[]
   readonly proposer: { executedElsewhere(slots: Iterable<number>): void }
@@ -260,6 +261,7 @@ export class CatchUp implements TurnPart {
     const installed = core.install(decodeCoreSnapshot(reader.chunks('core'), identity.members))
     read.finish()
     watches.restart()
+    this.#options.followers.reset()
     proposer.executedElsewhere(installed.executedElsewhere)
   }
 

@@ -279,7 +279,7 @@ export class ClientRequests {
   ): void {
     if (mode === 'min') {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond, false, requester)) return
-      throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: each command must read exactly one key')
+      throw notOneKey()
     }
     const isLocal = mode === 'local' && this.#isFresh
     if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester, false)
@@ -287,8 +287,7 @@ export class ClientRequests {
     const mayBypassLog = mode !== 'log' && to.expiries.before(group) === null
     const { sinceMs = nowMs } = requester
     if (mayBypassLog && to.reads.submit(group, sinceMs, null, respond, mode !== 'linearizable', requester)) return
-    if (requester.onlyReads === true && mayWrite(group, to.options.machine))
-      throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: propose this command instead')
+    if (requester.onlyReads === true) assertOnlyReads(group, to.options.machine)
     to.proposals.submit(group, nowMs, respond, requester, sinceMs + to.options.requestTimeoutMs)
   }
 }
@@ -310,14 +309,23 @@ function dispatchQuery(
   min: string,
   requester: Requester,
 ): void {
-  if (consistency === 'log')
-    throw new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
+  if (consistency === 'log') throw queryInLog()
   if (to.state.isSuspended) throw new EpaxosError(ErrorCode.notReady, DISK_FULL.text)
   to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond, requester)
 }
 
-function mayWrite(group: Uint8Array, machine: StateMachine): boolean {
-  return prepareGroup(Uint8Array.from(group), machine, new FootprintBuilder(), null).writeCommands > 0
+export function queryInLog(): EpaxosError {
+  return new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
+}
+
+export function notOneKey(): EpaxosError {
+  return new EpaxosError(ErrorCode.badCommand, 'invalid min read: each command must read exactly one key')
+}
+
+/** Throws an `EpaxosError` with code `bad_command` if the group may write. */
+export function assertOnlyReads(group: Uint8Array, machine: StateMachine): void {
+  if (prepareGroup(Uint8Array.from(group), machine, new FootprintBuilder(), null).writeCommands > 0)
+    throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: propose this command instead')
 }
 
 /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */
@@ -326,7 +334,7 @@ function upTo({ clusterId, epoch, core }: ServingParts, token: string): Vector {
 }
 
 /** Counts responses by outcome, and measures the latency of those that are done. */
-class ResponseMetrics {
+export class ResponseMetrics {
   readonly #durations = new DurationHistogram()
   #done = 0
   // Counters start at 0, so that a rate query sees their first increment.
@@ -361,6 +369,6 @@ class ResponseMetrics {
 }
 
 /** Whether the group starts with a query. If so, it must contain only queries. */
-function startsWithQuery(group: Uint8Array, { keyspace }: Pick<StateMachine, 'keyspace'>): boolean {
+export function startsWithQuery(group: Uint8Array, { keyspace }: Pick<StateMachine, 'keyspace'>): boolean {
   return keyspace?.queries.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
 }

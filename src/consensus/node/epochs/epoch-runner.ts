@@ -4,6 +4,7 @@ import { loadEngine } from '../../../core/engine/index.ts'
 import { isSameClusterVersion } from '../../../core/protocol/cluster-version.ts'
 import { addressesOf, Epochs, haveSameMembers, type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import { OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
+import type { Clock } from '../../base/clock.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
@@ -24,6 +25,7 @@ import { inSlices } from '../checkpoints/slices.ts'
 import { ChangeWait } from '../clients/change-wait.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
 import { MemoryLimit } from '../clients/writes/groups/memory-limit.ts'
+import { FollowerFeed } from '../followers/follower-feed.ts'
 import { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import { assertOwnDirectory } from '../identity/own-directory.ts'
 import { WorkCredit } from '../limits/work-credit.ts'
@@ -56,6 +58,7 @@ export class EpochRunner {
   readonly requests: ClientRequests
   readonly changeWait: ChangeWait
   readonly shared: SharedParts
+  readonly clock: Clock
   readonly node: NodeState
   readonly cluster: ClusterView
   readonly reconfiguration: Reconfiguration
@@ -88,11 +91,15 @@ export class EpochRunner {
     const shares = new ClusterShares(options.ownShares)
     const memoryLimit = new MemoryLimit(machine, logger, options)
     const listeners = new Listeners()
+    const memoryBudget = new MemoryBudget(options)
+    const followers = new FollowerFeed({ node, clock, memoryBudget, flush: () => listeners.turn.emit() })
+    this.clock = clock
     this.node = node
     this.cluster = cluster
     this.shared = {
       memoryLimit,
-      memoryBudget: new MemoryBudget(options),
+      memoryBudget,
+      followers,
       maxAllowances: new MaxAllowances(options.commandLimits),
       workCredit: new WorkCredit(clock, logger, options.workCredit),
       notices: new NoticeExchange({ clock, shares, lost: (...loss) => listeners.noticeLoss.emit(...loss) }),
@@ -108,7 +115,7 @@ export class EpochRunner {
     this.reconfiguration = reconfiguration
     const known = knownTo(identity)
     const { needs = { requiredVersion: known, raiseVersion: async () => {} } } = options
-    this.upgrade = new Upgrade({ ...options, node, cluster, reconfiguration, known, needs, afterMs })
+    this.upgrade = new Upgrade({ ...options, node, cluster, reconfiguration, known, needs, afterMs, followers })
     this.#links = new EpochLinks({ ...options, ...this.shared, node, cluster, reconfiguration, upgrade: this.upgrade })
     const { files } = options
     // Clients wait for a short repair as they do for a change of epoch.
@@ -237,6 +244,7 @@ export class EpochRunner {
 
   async #release(): Promise<void> {
     const { transport, journal, checkpoints, logger } = this.#options
+    this.shared.followers.reset()
     this.node.otherEpochs?.stop()
     this.node.joining?.stop()
     this.node.bootstrapGuard?.stop()
@@ -298,6 +306,7 @@ export class EpochRunner {
       failed: this.#fail,
     })
     if (previous !== null && sessions !== null) member.watches.continueFrom(previous.watches)
+    this.shared.followers.enter(member, sessions !== null)
     this.requests.begin(member)
     return member
   }

@@ -47,6 +47,11 @@ export class UpgradeTimer {
     return nowMs - this.#sinceMs >= afterMs && nowMs - this.#steadySinceMs >= STEADY_PART * afterMs
   }
 
+  /** How long ago the delay of a running count has ended, in ms. */
+  get overdueMs(): number {
+    return this.#options.clock.now() - this.#sinceMs - this.#options.afterMs
+  }
+
   /** Call this while a member is down. The count goes on. */
   interrupt(): void {
     this.#steadySinceMs = Number.POSITIVE_INFINITY

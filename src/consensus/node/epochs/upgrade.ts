@@ -9,6 +9,7 @@ import {
 import type { MemberInfo } from '../../../core/protocol/membership.ts'
 import { MessageType } from '../../../core/protocol/messages.ts'
 import { type Clock, pause } from '../../base/clock.ts'
+import type { FollowerFeed } from '../followers/follower-feed.ts'
 import { isSuperseded } from '../member/epoch-end.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
@@ -32,6 +33,7 @@ export interface UpgradeOptions extends UpgradeTimerOptions {
   /** The highest version that the binary of this replica supports. */
   readonly known: ClusterVersion
   readonly needs: RequiredVersion
+  readonly followers: Pick<FollowerFeed, 'lacking'>
   readonly clock: Clock
 }
 
@@ -44,6 +46,12 @@ const CONFIRM_TIMEOUT_MS = 5000
 /** The delay after a failed automatic upgrade. */
 const RETRY_MS = 60_000
 
+/** An automatic upgrade that is due waits at most this long for the followers that it would stop: a week. */
+const FOLLOWER_WAIT_MS = 7 * 86_400_000
+
+/** Such a follower still counts for this long after it was last connected, because it may be restarting. */
+const FOLLOWER_ABSENCE_MS = 600_000
+
 /**
  * Upgrades the cluster version (protocol.md §11). A member may report that it supports a version and then be rolled
  * back to an older binary. So each member first records that its data directory requires the new version, and confirms
@@ -55,6 +63,8 @@ export class Upgrade {
   readonly #needed = new Map<number, ClusterVersion>()
   readonly #timer: UpgradeTimer
   #retryMs = 0
+  /** When a follower last lacked the {@link highest} version, in ms. */
+  #followerLackedMs = Number.NEGATIVE_INFINITY
   #stop = () => {}
 
   constructor(options: UpgradeOptions) {
@@ -179,8 +189,10 @@ export class Upgrade {
     const { highest } = this
     const isHigher = !isSameClusterVersion(highest, version)
     const isUnanimous = this.lacking.length === 0 && all.every(({ id }) => cluster.reportOf(id)?.autoUpgrade ?? true)
+    if (isHigher && this.#options.followers.lacking(highest).length > 0) this.#followerLackedMs = nowMs
     if (!isHigher || !isUnanimous) return timer.interrupt()
     if (!timer.count(highest) || nowMs < this.#retryMs) return
+    if (nowMs - this.#followerLackedMs < FOLLOWER_ABSENCE_MS && timer.overdueMs < FOLLOWER_WAIT_MS) return
     this.#retryMs = nowMs + RETRY_MS
     logger.info(highest, 'starting an automatic upgrade: all members support a newer cluster version')
     this.run(false).catch((error) => {

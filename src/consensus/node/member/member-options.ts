@@ -24,6 +24,7 @@ import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
 import { WIDE_WINDOWS } from '../clients/writes/batches/pacer.ts'
 import type { MemoryLimit } from '../clients/writes/groups/memory-limit.ts'
+import type { FollowerFeed } from '../followers/follower-feed.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
 import type { WorkCredit } from '../limits/work-credit.ts'
 import type { InstanceObservers } from './instance-observers.ts'
@@ -95,6 +96,7 @@ export interface SharedParts {
   readonly notices: NoticeExchange
   readonly drain: Drain
   readonly listeners: Listeners
+  readonly followers: FollowerFeed
 }
 
 export interface MemberOptions extends NodeOptions, SharedParts {

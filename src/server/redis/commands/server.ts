@@ -8,6 +8,7 @@ import { EVERYTHING, Role } from '../../../store/encoding/roles.ts'
 import { localKeys } from '../../../store/requests.ts'
 import { infoOf } from '../admin/info.ts'
 import { type CommandGroup, REPORTED_FLAGS, type RedisCall, type RedisCommand } from '../planning/call.ts'
+import { sourceOf } from '../planning/follower.ts'
 import { alone, OK, type Plan, reading, refused, replying } from '../planning/plan.ts'
 import { container, define, isInFormat } from '../planning/table.ts'
 import { NO_TIME, RedisError } from '../resp/errors.ts'
@@ -24,7 +25,7 @@ export const SERVER: CommandGroup = {
   commands: [
     define(['info', -1, 'any_user'], ['[section …]', 'Returns information about this replica.'], info),
     define(['time', 1, 'fast any_user'], ['', 'Returns the time that the replicas have agreed on.'], time),
-    define(['role', 1, 'fast any_user'], ['', 'Returns master on every replica.'], role),
+    define(['role', 1, 'fast any_user'], ['', 'Returns master on every member, and slave on a follower.'], role),
     define(
       ['wait', 3, 'any_user'],
       ['numreplicas timeout', 'Returns at once: acknowledged writes are already on a majority.'],
@@ -115,8 +116,16 @@ function time({ session, port }: RedisCall): Plan {
   })
 }
 
-function role(): Plan {
+function role({ port }: RedisCall): Plan {
   return replying((out) => {
+    if (port.replica.follower !== undefined) {
+      const { host, port: number, isUp } = sourceOf(port.replica)
+      out.array(5)
+      for (const text of ['slave', host]) out.text(text)
+      out.integer(number)
+      out.text(isUp ? 'connected' : 'connect')
+      return out.integer(0)
+    }
     out.array(3)
     out.text('master')
     out.integer(0)

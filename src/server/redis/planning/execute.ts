@@ -5,6 +5,7 @@ import { errorText, RedisError } from '../resp/errors.ts'
 import { type Args, MAX_COMMAND_BYTES, MAX_KEPT_ARGUMENTS } from '../resp/parser.ts'
 import { type CallContext, RedisCall, type RedisCommand } from './call.ts'
 import { PendingCall } from './call-recorder.ts'
+import { checkOnFollower } from './follower.ts'
 import { checkKeys, checkRun } from './permission.ts'
 import { asOne, type Plan, refused, replying } from './plan.ts'
 import { route } from './routing.ts'
@@ -78,11 +79,15 @@ function isWebPage([name]: Args): boolean {
   return /^(post|host:)$/i.test(name.toString('latin1'))
 }
 
-function check(command: RedisCommand, args: Args, { session }: CallContext): void {
+function check(command: RedisCommand, args: Args, { session, port }: CallContext): void {
   const { name, flags } = command
   if (!takes(command, args.length)) throw new RedisError(`ERR wrong number of arguments for '${name}' command`)
+  // A follower that is loading cannot verify any client.
+  const loading = name === 'quit' ? null : port.replica.follower?.notReadable
+  if (loading) throw new RedisError(`LOADING ${loading.text}`)
   if (!session.isAdmitted && !flags.includes('no_auth')) throw new RedisError('NOAUTH Authentication required.')
   checkRun(command, session.principal.roles)
+  if (port.replica.follower !== undefined) checkOnFollower(command, args, port.replica.follower)
   if (session.isSubscriberOnly && !flags.includes('pubsub') && !flags.includes('while_subscribed')) {
     throw new RedisError(
       `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this ` +

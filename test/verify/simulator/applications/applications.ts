@@ -5,6 +5,7 @@ import type { World } from '../cluster/world.ts'
 import { AtomicReads } from './atomic-reads.ts'
 import { CallOrder } from './call-order.ts'
 import { EmbeddedClient } from './embedded-client.ts'
+import { Followers } from './followers.ts'
 import { Host } from './host.ts'
 import { Leases } from './leases.ts'
 import { LibraryClient } from './library-client.ts'
@@ -21,7 +22,7 @@ import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
 
 export type ScenarioName =
-  'streams' | 'writes' | 'reads' | 'atomic' | 'transactions' | 'queues' | 'leases' | 'local' | 'messages'
+  'streams' | 'writes' | 'reads' | 'atomic' | 'transactions' | 'queues' | 'leases' | 'local' | 'messages' | 'followers'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
@@ -73,6 +74,7 @@ export class Applications {
       leases: new Leases(),
       local,
       messages: new Messages(world),
+      followers: new Followers(world, this.#servers),
     }
     this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
     // Both the servers and the library continue in microtasks.

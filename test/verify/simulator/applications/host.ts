@@ -10,7 +10,7 @@ import type { Servers } from './servers.ts'
 import { Wire } from './wire.ts'
 
 /** The clocks of clients run fast or slow by at most this fraction. */
-const MAX_DRIFT = 0.001
+export const MAX_DRIFT = 0.001
 
 /** The codes with which a valid call may fail. */
 const EXPECTED: readonly ErrorCode[] = [

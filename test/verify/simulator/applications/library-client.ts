@@ -13,6 +13,7 @@ import { EpaxosError, ErrorCode } from '../../../../src/core/base/errors.ts'
 import { urlOf } from '../../../support/clusters/members.ts'
 import type { JsonStore } from '../workloads/workload-json.ts'
 import type { Host } from './host.ts'
+import { openSocket } from './socket.ts'
 import { runtimeOf } from './runtime.ts'
 import { streamCounter } from './stream-events.ts'
 
@@ -54,45 +55,20 @@ export class LibraryClient {
   }
 
   #open(url: string): Socket {
-    const { world, process, name } = this.host
-    const replica = world.replicas.findLast(({ address, up }) => up && urlOf(address) === url)
-    const dialled = this.host.dial(replica)
-    world.happened('connects', name, url)
+    const { world } = this.host
     const outstanding = new Set<number>()
-    let isOpen = true
-    const close = () => {
-      if (!isOpen) return
-      isOpen = false
-      this.lostResponses += outstanding.size
-      if (outstanding.size > 0) world.counters.add('library connections lost with requests in flight')
-      if (outstanding.size > 1 && this.hasSession) world.counters.add(streamCounter('library', 'failover'))
-      end?.close()
-      process.soon(() => socket.onclose?.())
-    }
-    const data = (bytes: Uint8Array) => {
-      if (!isOpen) return
-      this.#tap(bytes, outstanding)
-      socket.onmessage?.({ data: bytes })
-    }
-    const end = dialled?.wire.client({ data, end: close, reset: close })
-    const socket: Socket = {
-      binaryType: 'nodebuffer',
-      bufferedAmount: 0,
-      send(bytes) {
+    return openSocket(this.host, url, {
+      sent: (bytes) =>
         decodeFromClient(bytes, (message) => {
           if (message.type === ClientMessageType.request && message.consistency === 'log') outstanding.add(message.id)
-        })
-        end?.send(bytes)
+        }),
+      received: (bytes) => this.#tap(bytes, outstanding),
+      closed: () => {
+        this.lostResponses += outstanding.size
+        if (outstanding.size > 0) world.counters.add('library connections lost with requests in flight')
+        if (outstanding.size > 1 && this.hasSession) world.counters.add(streamCounter('library', 'failover'))
       },
-      close,
-      onmessage: null,
-      onopen: null,
-      onclose: null,
-      onerror: null,
-    }
-    if (dialled === null) close()
-    else dialled.servers.acceptLibrary(dialled.wire)
-    return socket
+    })
   }
 
   /** Looks at the responses to requests that go through the log. */

@@ -57,8 +57,14 @@ export class Freshness implements TurnPart {
    * check. Time during which the whole machine is suspended is not counted.
    */
   ageMs(nowMs: number): number | null {
+    const freshMs = this.freshMs()
+    return freshMs === null ? null : nowMs - freshMs
+  }
+
+  /** The time from which {@link ageMs} counts. Either call makes the checks frequent. */
+  freshMs(): number | null {
     this.#asked = true
-    return this.#freshMs === null ? null : nowMs - this.#freshMs
+    return this.#freshMs
   }
 
   /** Unless the age is being requested, a check waits for something else to wake the replica, such as a heartbeat. */

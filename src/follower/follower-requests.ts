@@ -1,0 +1,198 @@
+import type { Clock } from '../consensus/base/clock.ts'
+import { decodeToken } from '../consensus/codec/token.ts'
+import type { Budget } from '../consensus/execution/batch-execution.ts'
+import { GROUP_COUNT_AT } from '../consensus/execution/groups.ts'
+import { isWatch } from '../consensus/execution/watch.ts'
+import type { NotReady } from '../consensus/node/base/not-ready.ts'
+import {
+  ANY_REQUESTER,
+  notReadyRefusal,
+  type ReadMode,
+  type Requester,
+  type Respond,
+  refusalBy,
+} from '../consensus/node/base/requests.ts'
+import type { PartOptions } from '../consensus/node/base/turn-part.ts'
+import { turnBudget } from '../consensus/node/checkpoints/slices.ts'
+import {
+  assertOnlyReads,
+  notOneKey,
+  queryInLog,
+  ResponseMetrics,
+  startsWithQuery,
+} from '../consensus/node/clients/client-requests.ts'
+import type { OwnedRead, ReadGroup } from '../consensus/node/clients/reads/read-groups.ts'
+import { Reads } from '../consensus/node/clients/reads/reads.ts'
+import { StaleReads } from '../consensus/node/clients/reads/stale-reads.ts'
+import { Expiries } from '../consensus/node/clients/time/expiries.ts'
+import { readU32 } from '../core/base/bytes.ts'
+import { CommandError, type EpaxosError, ErrorCode } from '../core/base/errors.ts'
+import type { Vector } from '../core/engine/engine.ts'
+import type { Relay } from './relay.ts'
+import type { Replicator } from './replicator.ts'
+import type { FollowerState } from './state.ts'
+
+type Shared = 'machine' | 'maxAllowances' | 'memoryBudget' | 'requestTimeoutMs' | 'notReady' | 'arm'
+
+export interface FollowerRequestsOptions extends Pick<PartOptions, Shared> {
+  readonly clock: Clock
+  readonly replicator: Pick<Replicator, 'state' | 'timeMs'>
+  readonly relay: Relay
+  readonly clusterId: () => string
+  /** Like `notReady`, for `stale` and `min` reads. */
+  readonly notReadable: () => NotReady | null
+  /** See `FollowerPort.refusal`. */
+  readonly refusal: (what: string) => EpaxosError
+}
+
+/** With this reason, `Expiries` proposes nothing. */
+const NO_VOTE: NotReady = { kind: 'waiting', text: 'a follower proposes nothing' }
+
+/** Routes the requests of a follower's clients: to the parts that serve local reads on a member, or to the relay. */
+export class FollowerRequests {
+  readonly responses = new ResponseMetrics()
+  /** When a client last watched, in ms. */
+  watchedMs = Number.NEGATIVE_INFINITY
+  readonly #options: FollowerRequestsOptions
+  readonly #expiries: Expiries
+  readonly #staleReads: StaleReads
+  readonly #reads: Reads
+  readonly #budget: Budget
+  /** The `min` reads that wait for the state. */
+  #waiting: { readonly read: OwnedRead; readonly epoch: number; readonly slots: Vector }[] = []
+
+  constructor(options: FollowerRequestsOptions) {
+    const { replicator } = options
+    this.#options = options
+    this.#budget = turnBudget(options)
+    const proposals = {
+      submit: (group: Uint8Array, _: number, respond: Respond, requester = ANY_REQUESTER) =>
+        this.#forward(group, 'log', respond, requester),
+    }
+    this.#expiries = new Expiries({
+      ...options,
+      proposals,
+      notReady: () => NO_VOTE,
+      time: { now: () => replicator.timeMs, passed: () => replicator.timeMs ?? Number.NEGATIVE_INFINITY },
+      core: { id: 0, peers: { alive: () => false, farthestMs: 0 } },
+      members: 0,
+    })
+    const time = () => this.#expiries.stampTime()
+    const parts = { ...options, proposals, time, diverts: (group: ReadGroup) => this.#expiries.diverts(group) }
+    this.#staleReads = new StaleReads({ ...parts, budget: turnBudget(options) })
+    const core = {
+      read: noQuorum,
+      countUnwritten: noQuorum,
+      unexecutedWriters: noQuorum,
+      executed: { vector: [] },
+      peers: { floorMs: 0 },
+      readUpTo: (read: OwnedRead, slots: Vector) => this.#waiting.push({ read, epoch: this.#state.info.epoch, slots }),
+    }
+    this.#reads = new Reads({ ...parts, core })
+  }
+
+  get #state(): FollowerState {
+    return this.#options.replicator.state as FollowerState
+  }
+
+  /** See `Requests.read`; a write has the mode `log`. */
+  route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
+    const { notReady, notReadable } = this.#options
+    const isWatching = isWatch(group)
+    const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
+    const charge = requester.account?.flow.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
+    const counted = this.responses.counted(respond, charge)
+    const reason = !isWatching && (mode === 'stale' || mode === 'min') ? notReadable() : notReady()
+    if (reason !== null) return counted(notReadyRefusal(reason))
+    try {
+      if (isWatching) {
+        this.#state.watches.submit(group, counted)
+        this.watchedMs = this.#options.clock.now()
+      } else this.#dispatch(group, mode, counted, min, requester)
+    } catch (error) {
+      return counted(refusalBy(error))
+    }
+    this.#options.arm()
+  }
+
+  #dispatch(group: Uint8Array, mode: ReadMode, respond: Respond, min: string, requester: Requester): void {
+    const { machine, clock, clusterId } = this.#options
+    const { epoch, rows } = this.#state.info
+    const upTo = mode === 'min' ? decodeToken(min, { clusterId: clusterId(), epoch }, rows) : null
+    if (startsWithQuery(group, machine)) {
+      if (mode === 'log') throw queryInLog()
+      if (mode === 'linearizable' || mode === 'ordered') this.#queryAfterMember(group, respond, requester)
+      else this.#reads.query(group, upTo ?? 'stale', respond, requester)
+    } else if (upTo !== null) {
+      if (!this.#reads.submit(group, clock.now(), upTo, respond, false, requester)) throw notOneKey()
+    } else if (mode === 'stale' || (mode === 'local' && !this.#expiries.mayBeDue(group)))
+      this.#staleReads.submit(group, respond, requester, mode === 'stale')
+    else this.#forward(group, mode, respond, requester)
+  }
+
+  /**
+   * The response of the member only shows that the local state is current. The query runs here again, because callers
+   * continue it with local reads, and compare its results with the local state.
+   */
+  #queryAfterMember(group: Uint8Array, respond: Respond, requester: Requester): void {
+    const copy = Uint8Array.from(group)
+    const onResponse: Respond = (response) => {
+      if (response.outcome !== 'done') return respond(response)
+      try {
+        this.#reads.query(copy, 'stale', respond, requester)
+      } catch (error) {
+        respond(refusalBy(error))
+      }
+    }
+    this.#forward(group, 'linearizable', onResponse, requester)
+  }
+
+  #forward(group: Uint8Array, mode: ReadMode, respond: Respond, { login, stream, onlyReads }: Requester): void {
+    const { relay, machine, refusal } = this.#options
+    if (login === undefined) throw refusal('this request')
+    if (onlyReads === true) assertOnlyReads(group, machine)
+    // Only the log keeps the order of several reads for a remote client.
+    const isQuorumRead = mode === 'linearizable' || (mode !== 'log' && readU32(group, GROUP_COUNT_AT) === 1)
+    const consistency = isQuorumRead ? 'linearizable' : 'log'
+    relay.forward(group, { consistency, ordered: stream === 'session' }, login, respond)
+  }
+
+  /** See `Replica.readStale`. */
+  readStale(command: Uint8Array): Uint8Array {
+    const reason = this.#options.notReadable()
+    if (reason !== null) throw new CommandError(ErrorCode.notReady, 'refused', reason.text)
+    return this.#staleReads.read(command)
+  }
+
+  /** Serves the reads that the state now allows. */
+  turn(state: FollowerState, nowMs: number): void {
+    const reads = this.#reads
+    this.#expiries.turned(nowMs)
+    if (reads.hasWork) {
+      reads.turn()
+      this.#waiting = this.#waiting.filter(({ read, epoch, slots }) => {
+        if (!state.hasReached(epoch, slots)) return read.wanted
+        read.finished()
+        return false
+      })
+      this.#budget.renew()
+      reads.run(this.#budget)
+      reads.poll(nowMs)
+      if (reads.pending) this.#options.arm()
+    }
+    if (this.#staleReads.hasWork) this.#staleReads.run()
+    state.watches.turned(nowMs)
+  }
+
+  /** Ends all requests, because the state is given up. */
+  abandon(message: string): void {
+    const { relay, replicator } = this.#options
+    this.#waiting = []
+    for (const part of [relay, this.#reads, this.#staleReads, replicator.state?.watches])
+      part?.abandon(ErrorCode.closed, message)
+  }
+}
+
+function noQuorum(): never {
+  throw new Error('a follower must not start a quorum read')
+}

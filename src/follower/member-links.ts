@@ -1,0 +1,142 @@
+import { Connection, type ConnectionOptions, type ConnectionResponse } from '../client/connection.ts'
+import type { Platform } from '../client/platform.ts'
+import { ReplicaUrls } from '../client/urls.ts'
+import { encodeFollowRequest, type FollowerReport, type FollowRequest } from '../consensus/node/followers/messages.ts'
+import type { FollowSettings } from '../consensus/node/followers/options.ts'
+import { acceptedSecrets } from '../consensus/tls/secrets.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
+
+/** A source is left after this much silence, and a round trip. It sends ten heartbeats a second. */
+const SILENCE_MS = 1200
+
+export interface MemberLinksOptions {
+  readonly follow: FollowSettings
+  readonly platform: Platform
+  readonly report: () => FollowerReport
+  /** Called when a link has become usable. */
+  readonly onLink: () => void
+  readonly failed: (error: Error) => void
+}
+
+/** Sends a request of a follower, and resolves with a copy of its results. Rejects with an `EpaxosError`. */
+export function ask(link: Connection, request: FollowRequest): Promise<Uint8Array> {
+  return new Promise((resolve, reject) => {
+    link.send(encodeFollowRequest(request), (response: ConnectionResponse) => {
+      if (response.outcome === 'done') resolve(Uint8Array.from(response.results))
+      else reject(new EpaxosError(response.code, response.message))
+    })
+  })
+}
+
+/**
+ * The connections of a follower to all members, under its own identity. Each member that is reported to keeps its log,
+ * so the follower can move there.
+ */
+export class MemberLinks {
+  /** Null until a member has admitted this follower. Members of other clusters are refused from then on. */
+  clusterId: string | null = null
+  /** See `Requests.clientUrls`. */
+  clientUrls: readonly string[] = []
+  /** Whether the last member that responded has admitted a client without any credentials. */
+  areMembersOpen = false
+  /** Why each URL has failed, until it works again. */
+  readonly problems = new Map<string, string>()
+  /** The last round trip to each member, in ms. */
+  readonly roundTripMs = new WeakMap<Connection, number>()
+  readonly #options: MemberLinksOptions
+  readonly #urls: ReplicaUrls
+  readonly #links = new Map<string, Connection>()
+  /** The URLs with a handshake or a report in flight. */
+  readonly #busy = new Set<string>()
+  /** The latest epoch that a member has reported. */
+  #epoch = 0
+  #isClosed = false
+
+  constructor(options: MemberLinksOptions) {
+    this.#options = options
+    this.#urls = new ReplicaUrls(options.follow.urls)
+  }
+
+  /** The links whose members have accepted a report: those of the given URLs first, in their order. */
+  get usable(): Connection[] {
+    const links = this.#urls.all.flatMap((url) => this.#links.get(url) ?? [])
+    return links.filter((link) => !link.closed && this.roundTripMs.has(link))
+  }
+
+  /** Opens another connection to a member. Rejects like `Connection.open`. */
+  open(url: string, credentials: ConnectionOptions): Promise<Connection> {
+    const { follow, platform } = this.#options
+    const tls = follow.ca !== null && url.startsWith('wss:') && { tls: { ca: follow.ca } }
+    return Connection.open(url, { ...credentials, ...tls, clusterId: this.clusterId ?? '' }, platform)
+  }
+
+  /** Reports to every member, and connects to those without a link. */
+  report(): void {
+    const { all } = this.#urls
+    for (const url of [...this.#links.keys(), ...this.problems.keys()]) {
+      if (all.includes(url) || this.#links.get(url)?.closed === false) continue
+      this.#links.delete(url)
+      this.problems.delete(url)
+    }
+    for (const url of new Set([...all, ...this.#links.keys()])) {
+      if (this.#busy.has(url) || this.#isClosed) continue
+      this.#busy.add(url)
+      this.#reportTo(url)
+        .catch((error) => this.#onError(url, error))
+        .finally(() => this.#busy.delete(url))
+    }
+  }
+
+  async #reportTo(url: string): Promise<void> {
+    const { platform, report, onLink } = this.#options
+    const known = this.#links.get(url)
+    const link = known === undefined || known.closed ? await this.#connect(url) : known
+    const sinceMs = platform.now()
+    await ask(link, { type: 'keep', ...report() })
+    const isNew = !this.roundTripMs.has(link)
+    this.roundTripMs.set(link, platform.now() - sinceMs)
+    if (!isNew) return
+    this.problems.delete(url)
+    // The member may have named others.
+    this.report()
+    onLink()
+  }
+
+  async #connect(url: string): Promise<Connection> {
+    const [secret] = acceptedSecrets(this.#options.follow.secret)
+    const link = await this.open(url, { silenceMs: SILENCE_MS, ...(secret && { secret }) })
+    // Two first connections may be opened at once.
+    this.clusterId ??= link.clusterId
+    if (this.#isClosed || link.clusterId !== this.clusterId) {
+      link.close()
+      throw new EpaxosError(ErrorCode.foreignCluster, `it belongs to another cluster: ${link.clusterId}`)
+    }
+    this.areMembersOpen = secret === undefined
+    this.#links.set(url, link)
+    link.onUrls = () => {
+      if (link.leaving) return link.close()
+      this.#urls.learn(link.clientUrls, url, link.epoch)
+      if (link.clientUrls.join() !== this.clientUrls.join() && link.epoch >= this.#epoch) this.clientUrls = link.clientUrls
+      this.#epoch = Math.max(this.#epoch, link.epoch)
+    }
+    link.onUrls()
+    return link
+  }
+
+  #onError(url: string, error: unknown): void {
+    if (!(error instanceof EpaxosError)) return this.#options.failed(error as Error)
+    const { code, message } = error
+    if (code === ErrorCode.unauthorized) this.areMembersOpen = false
+    this.#urls.tried(url, code === ErrorCode.foreignCluster)
+    const hints: Partial<Record<ErrorCode, string>> = {
+      unauthorized: 'it refuses this follower: both need the same follower secret',
+      malformed: `it does not support followers; upgrade it (${message})`,
+    }
+    this.problems.set(url, hints[code] ?? message)
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const link of this.#links.values()) link.close()
+  }
+}

@@ -1,0 +1,48 @@
+/** What the Redis port of a follower serves. A command that is not named here is refused, so a new one is too. */
+import type { FollowerPort, Requests } from '../../../consensus/node/base/requests.ts'
+import { RedisError } from '../resp/errors.ts'
+import type { Args } from '../resp/parser.ts'
+import type { RedisCommand } from './call.ts'
+
+/** The commands and containers that concern only the connection or this process. */
+const LOCAL = new Set(
+  [
+    'auth hello ping echo quit reset select readonly readwrite multi exec discard unwatch unsubscribe punsubscribe',
+    'info role command slowlog config|get config|resetstat acl|whoami',
+    'client|id client|info client|getname client|setname client|setinfo client|no-evict',
+  ].flatMap((names) => names.split(' ')),
+)
+
+/** Keyspace events arise from the writes. Published messages travel only between members. */
+const EVENTS: Readonly<Record<string, RegExp>> = {
+  subscribe: /^__key(space|event)@\d+__:/,
+  psubscribe: /^__key(\*|(space|event)[@*])/,
+}
+
+/** Throws the error for a call that only members serve. */
+export function checkOnFollower({ name, flags, data }: RedisCommand, args: Args, follower: FollowerPort): void {
+  const [container = ''] = name.split('|', 1)
+  if (LOCAL.has(name) || LOCAL.has(container)) return
+  const words = () => args.slice(1).map((arg) => arg.toString('latin1', 0, 64))
+  const refusal = (prefix: string, what: string) => new RedisError(`${prefix} ${follower.refusal(what).message}`)
+  if (data !== null && flags.includes('readonly')) {
+    if (data.blocks === null || !words().some((word) => /^block$/i.test(word))) return
+    throw refusal('ERR', 'blocking reads')
+  }
+  const events = EVENTS[name]
+  if (events !== undefined) {
+    if (words().every((word) => events.test(word))) return
+    throw refusal('ERR', 'other channels than those of keyspace events')
+  }
+  // After this prefix, a client asks the next Sentinel.
+  if (container === 'sentinel') throw refusal('IDONTKNOW this is a read-only replica, and', 'SENTINEL')
+  const mayWrite = data !== null || /^(eval|evalsha|s?publish|watch)$/.test(name)
+  throw refusal(mayWrite ? 'READONLY' : 'ERR', `'${name}'`)
+}
+
+/** The client port of the member that a follower follows, for `ROLE` and `INFO`. */
+export function sourceOf({ follower, notReady }: Requests): { host: string; port: number; isUp: boolean } {
+  const url = URL.parse(follower?.source ?? '')
+  if (url === null) return { host: '?', port: 0, isUp: false }
+  return { host: url.hostname, port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)), isUp: notReady === null }
+}
