@@ -28,6 +28,14 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} does not keep up with the other members: give it more CPU
+      - alert: EpaxosFollowerLagging
+        expr: epaxos_followers_max_age_seconds > 10
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            A follower of {{ $labels.instance }} is far behind: `epaxos status` names it
       - alert: EpaxosMemberDown
         expr: max by (job, peer) (epaxos_peer_up) == 0
         for: 2m

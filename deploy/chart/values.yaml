@@ -20,6 +20,16 @@ tlsSecretName: ""
 # False installs a cluster without TLS, for a trusted network.
 tls: true
 
+# Pods that serve reads and do not vote (docs/followers.md), behind the Service NAME-followers.
+followers:
+  replicas: 0
+  # An existing Secret, whose key `secret` holds the follower secret. Setting it restarts the members, which accept it.
+  secretName: ""
+  # Like tlsSecretName, with a key of their own. The certificate must also name localhost.
+  tlsSecretName: ""
+  # Replaces the nodeSelector of the members.
+  nodeSelector: {}
+
 # The backup to bootstrap from: an existing PersistentVolumeClaim, and the path of the file in it.
 restore:
   claim: ""

@@ -10,7 +10,9 @@ process.on('warning', (warning: Error & { code?: string }) => {
 /** Describes the accounts of a member that are not 0. It should have none, once its clients have left. */
 export function openAccounts({ id, shared, member }: EpochRunner): string[] {
   const budget = shared.memoryBudget
-  const { budgetUsedBytes, budgetWaiting } = budget.metrics
+  const { budgetWaiting } = budget.metrics
+  // The log for followers is kept for minutes after the last one has left.
+  const budgetUsedBytes = budget.metrics.budgetUsedBytes - shared.followers.metrics.followersLogBytes
   const { runningWork, waitingBytes } = member.proposals.load
   const [uploadBytes, grantedBytes] = [budget.uploads.bytes, member.grants.reservedBytes]
   const { heavyWork } = budget.scheduler

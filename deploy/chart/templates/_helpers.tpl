@@ -73,6 +73,9 @@ EPAXOS_DATA: /data/epaxos
 EPAXOS_LISTEN: "{{ $any }}:7100"
 EPAXOS_CLIENT: "{{ $any }}:7000"
 EPAXOS_SECRET_FILE: /secret/secret
+{{- if (.Values.followers).secretName }}
+EPAXOS_FOLLOWER_SECRET_FILE: /follower/secret
+{{- end }}
 EPAXOS_DRAIN_TIMEOUT_MS: {{ mul .Values.drainSeconds 1000 | quote }}
 {{- if .Values.redisPort }}
 EPAXOS_REDIS: "{{ $any }}:{{ .Values.redisPort }}"

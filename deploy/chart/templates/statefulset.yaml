@@ -80,6 +80,10 @@ spec:
               mountPath: /data
             - name: secret
               mountPath: /secret
+            {{- if (.Values.followers).secretName }}
+            - name: follower
+              mountPath: /follower
+            {{- end }}
             {{- if .Values.tlsSecretName }}
             - name: tls
               mountPath: /tls
@@ -93,6 +97,11 @@ spec:
         - name: secret
           secret:
             secretName: {{ .Values.secretName }}
+        {{- with (.Values.followers).secretName }}
+        - name: follower
+          secret:
+            secretName: {{ . }}
+        {{- end }}
         {{- with .Values.tlsSecretName }}
         - name: tls
           secret:

@@ -1,5 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
+import { existsSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { makeDirectory } from '../../consensus/storage/files.ts'
@@ -28,17 +30,18 @@ import { type cluster, type commonFlags, replica } from '../definitions/commands
 
 /** Runs the cluster until it is asked to stop, or no replica is left; resolves with the exit code. */
 export async function runCluster(given: ParsedInput<typeof cluster.flags>): Promise<number> {
-  const { replicas, clientPort, peerPort, redisPort, data, ...shared } = given.settings
+  const { replicas, followers, clientPort, peerPort, redisPort, data, ...shared } = given.settings
   // The replicas share the memory of this machine.
-  const { availableMemoryBytes = Math.floor(availableMemory() / replicas) } = shared
+  const { availableMemoryBytes = Math.floor(availableMemory() / (replicas + followers)) } = shared
   const common = { ...shared, availableMemoryBytes }
-  const plan: ClusterPlan = { replicas, clientPort, peerPort, redisPort, data, common }
+  const plan: ClusterPlan = { replicas, followers, clientPort, peerPort, redisPort, data, common }
   const secret = readSecret(given)
   const tls = tlsOf(common)
   const ca = caFor([], tls?.ca)
   if (descriptorLimit() < MIN_DESCRIPTORS) {
     throw configurationError(`too few file descriptors: ulimit -n must be at least ${MIN_DESCRIPTORS}`)
   }
+  if (followers > 0 && common.durability === 'memory') throw configurationError('--followers needs --durability fsync')
   checkDataPath(data, given.origins)
   await checkPorts(plan)
   makeDataDirectory(data)
@@ -46,7 +49,7 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
   const asked = stopSignal()
   const finished = new AbortController()
   const stop = AbortSignal.any([asked, finished.signal])
-  const members = membersOf(plan)
+  const members = membersOf(plan, followers > 0 && secret !== undefined ? followerSecretIn(data) : undefined)
   let worst: number = Exit.done
   let worstAtStop: number = Exit.done
   let wasReady = false
@@ -61,16 +64,16 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
     if (child.exitCode === ReplicaExit.refusedByPeers) out.add(member.id)
     // A cluster that has been ready must never be bootstrapped again.
     const line = quoted(commandOf([...member.args, ...(wasReady ? ['--no-bootstrap'] : [])]))
-    printLine(`replica ${member.id} ${endOf(child)}${adviceAfter(child, common.durability, needsSecret, line)}`)
+    printLine(`${member.name} ${endOf(child)}${adviceAfter(child, common.durability, needsSecret, line)}`)
   })
   onSecondSignal(() => children.kill())
-  for (const { id, url } of members) printLine(`replica ${id}  pid ${children.pids[id]}  ${url}`)
+  for (const { id, name, url } of members) printLine(`${name}  pid ${children.pids[id]}  ${url}`)
   if (redisPort > 0) printLine(`Redis clients: ${redisCli(redisPort, secret !== undefined, tls?.ca)}`)
 
   const ready = allReady(
     members.map(({ url }) => ({ url, ...ca })),
     stop,
-    (id, why) => printLine(`replica ${id} is not ready: ${why}`),
+    (id, why) => printLine(`${members[id]?.name} is not ready: ${why}`),
     (id) => out.has(id),
   )
   const announcedReady = ready.then(() => {
@@ -86,6 +89,13 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
   if (!isClean) printLine('some replicas did not stop in time and were killed')
   if (wasStopped) return isClean ? worstAtStop : Exit.failed
   return worst
+}
+
+/** Returns the path of the follower secret of a local cluster, which is created at its first start. */
+function followerSecretIn(data: string): string {
+  const path = resolve(data, 'follower-secret')
+  if (!existsSync(path)) writeFileSync(path, randomBytes(32).toString('hex'), { mode: 0o600, flag: 'wx' })
+  return path
 }
 
 function redisCli(port: number, needsSecret: boolean, ca: string | undefined): string {
@@ -114,6 +124,8 @@ const HOST = '127.0.0.1'
 export interface ClusterPlan
   extends Pick<Settings<typeof cluster.flags>, 'replicas' | 'clientPort' | 'peerPort' | 'data'> {
   /** Absent or 0 for none. */
+  readonly followers?: number
+  /** Absent or 0 for none. */
   readonly redisPort?: number
   /** Settings of every replica, except the value of the secret, which is not an argument. */
   readonly common: Partial<Settings<typeof commonFlags>> & { readonly logLevel: string }
@@ -122,16 +134,22 @@ export interface ClusterPlan
 /** A replica to start. `args` excludes the program name. */
 export type PlannedReplica = ReturnType<typeof membersOf>[number]
 
-export function membersOf(plan: ClusterPlan) {
-  const ids = Array.from({ length: plan.replicas }, (_, id) => id)
+/** Returns the members, and then the followers. Each follower prefers another member. */
+export function membersOf(plan: ClusterPlan, followerSecretFile?: string) {
+  const { replicas, followers = 0 } = plan
+  const ids = Array.from({ length: replicas }, (_, id) => id)
   const peers = ids.map((id) => `${HOST}:${plan.peerPort + id}`).join(',')
-  return ids.map((id) => {
-    const client = `${HOST}:${plan.clientPort + id}`
+  const urlOf = (id: number) => `${plan.common.tlsCert === undefined ? 'http' : 'https'}://${HOST}:${plan.clientPort + id}`
+  const secret = followerSecretFile === undefined ? [] : ['--follower-secret-file', followerSecretFile]
+  return Array.from({ length: replicas + followers }, (_, id) => {
     const redis = plan.redisPort ? ['--redis', `${HOST}:${plan.redisPort + id}`] : []
-    const data = ['--data', join(resolve(plan.data), String(id))]
-    const own = ['--id', String(id), '--peers', peers, '--client', client, ...redis, ...data]
-    const scheme = plan.common.tlsCert === undefined ? 'http' : 'https'
-    return { id, url: `${scheme}://${client}`, args: ['replica', ...own, ...commonArgs(plan.common)] }
+    const ports = ['--client', `${HOST}:${plan.clientPort + id}`, ...redis]
+    const own =
+      id < replicas
+        ? ['--id', String(id), '--peers', peers, ...ports, '--data', join(resolve(plan.data), String(id))]
+        : ['--follow', ids.map((at) => urlOf((id + at) % replicas)).join(','), ...ports]
+    const name = id < replicas ? `replica ${id}` : `follower ${id - replicas}`
+    return { id, name, url: urlOf(id), args: ['replica', ...own, ...secret, ...commonArgs(plan.common)] }
   })
 }
 
@@ -150,7 +168,9 @@ function commonArgs({ secret: _, ...common }: ClusterPlan['common']): string[] {
 }
 
 /** Throws an `EpaxosError` with code `configuration` that names an unavailable port. */
-export async function checkPorts({ replicas, clientPort, peerPort, redisPort = 0 }: ClusterPlan): Promise<void> {
+export async function checkPorts(plan: ClusterPlan): Promise<void> {
+  const { clientPort, peerPort, redisPort = 0 } = plan
+  const replicas = plan.replicas + (plan.followers ?? 0)
   const all = [[clientPort, '--client-port'] as const, [peerPort, '--peer-port'] as const]
   const ports = redisPort === 0 ? all : [...all, [redisPort, '--redis-port'] as const]
   for (const [at, [first, flag]] of ports.entries()) {

@@ -1,6 +1,7 @@
 import type { Status } from '../../consensus/node/base/requests.ts'
 import { CommandError } from '../../core/base/errors.ts'
 import { CommandExit } from '../../server/outcomes.ts'
+import { followersIn } from '../../tools/dashboard/followers.ts'
 import { ask, clientFlags, jsonOf, reported, type Target, targetOf } from '../base/http.ts'
 import { aligned, cut, mebibytes, printed } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
@@ -46,6 +47,7 @@ export function runStatus(given: ParsedInput<typeof statusFlags>): Promise<numbe
 function problemsOf(report: Report): string[] {
   if ('error' in report) return [`replica ${report.id} ${report.up ? 'advertises no URL' : 'is down'}`]
   const { id, ready, replicas } = report
+  if (report.following) return ready ? [] : ['the follower is not ready']
   if (!replicas.some((member) => member.id === id)) return ['a queried replica is not a member']
   if (!ready) return [`replica ${id} is not ready`]
   const unseen = replicas.filter(({ up }) => !up)
@@ -115,6 +117,7 @@ const MIN_CLIENT_COLUMNS = 10
 /** Formats one line per replica, followed by errors and warnings. */
 function statusTable(reports: readonly Report[]): string {
   const known = reports.filter((report): report is ServedStatus => !('error' in report))
+  if (known[0]?.following) return followerText(known[0], known[0].following)
   const columns: Column[] = [
     ['version', ({ version }) => version],
     ['format', ({ format }) => String(format)],
@@ -146,8 +149,22 @@ function statusTable(reports: readonly Report[]): string {
     ...reports.flatMap(reasonsOf),
     ...shardWarnings(reports),
     ...limits,
+    ...followerLines(known),
   ]
   return `${[...aligned(narrow), ...notes].join('\n')}\n`
+}
+
+function followerText({ version, ready, reason, warnings }: Status, { source, ageMs }: NonNullable<Status['following']>): string {
+  const state = ready ? `ready, ${ageMs} ms behind` : `not ready: ${reason}`
+  const lines = [`follower of ${source ?? 'no member'}, version ${version}: ${state}`]
+  return `${[...lines, ...warnings.map((warning) => `warning: ${warning}`)].join('\n')}\n`
+}
+
+function followerLines(statuses: readonly Status[]): string[] {
+  return followersIn(statuses).map(({ name, source, ageMs }) => {
+    const state = ageMs === null ? 'loading' : `${ageMs} ms behind`
+    return `follower ${name}  ${state}, ${source === null ? 'source unknown' : `follows ${source}`}`
+  })
 }
 
 /** Names the journal of a replica. One of release 0.6.0 does not report it. */

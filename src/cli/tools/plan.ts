@@ -32,13 +32,14 @@ async function resultOf({ settings, positionals: [cloud], origins }: ParsedInput
       throw configurationError(`${written('sites')} must name 3 to 9 regions, got ${sites.length}`)
   }
   const named = positionsOf(table, settings.clients)
+  const followers = positionsOf(table, settings.followers)
   const everywhere = sites.length > 0 ? sites : [...table.regions.keys()]
   const clients = named.length > 0 ? named : everywhere
   // A table with fewer than five regions cannot place five replicas.
   const usual = table.regions.length < 5 ? [3] : [3, 5]
   const plans = []
   for (const chosen of sites.length > 0 ? [sites] : replicas === undefined ? usual : [replicas]) {
-    plans.push(await planOf(chosen, { table, clients, by, flushMs, forwarding }))
+    plans.push(await planOf(chosen, { table, clients, by, flushMs, forwarding, followers }))
   }
   // Per-client arrays in the plans follow the order of `clients`.
   return { by, flushMs, forwarding, clients: clients.map((client) => table.regions[client] as string), plans }
@@ -65,7 +66,7 @@ export type PlanResult = Awaited<ReturnType<typeof resultOf>>
 const MAX_COLUMNS = 5
 
 export function textOf({ clients, plans }: PlanResult): string {
-  const texts = plans.map((plan) => [...adviceOf(plan), '', ...writesOf(plan), '', ...othersOf(plan, clients)])
+  const texts = plans.map((plan) => [...adviceOf(plan), '', ...writesOf(plan), '', ...followersOf(plan), ...othersOf(plan, clients)])
   return `${texts.map((lines) => lines.join('\n')).join('\n\n\n')}\n`
 }
 
@@ -93,6 +94,13 @@ function writesOf({ clients, forwardsTo }: SitePlan): string[] {
     ]),
     ...(forwardsTo === null ? [] : [`While that key is contended, its writes are forwarded to ${forwardsTo}.`]),
   ]
+}
+
+function followersOf({ followers }: SitePlan): string[] {
+  if (followers.length === 0) return []
+  const rows = followers.map(({ region, source, lagMs, writeMs }) => [region, source, ms(lagMs), ms(writeMs)])
+  const title = 'Followers serve stale reads locally, and change none of the other latencies. In ms:'
+  return [title, ...aligned([['follower in', 'follows', 'lag', 'forwarded write'], ...rows]), '']
 }
 
 function othersOf({ down, leaders, mencius, others, ...plan }: SitePlan, clients: readonly string[]): string[] {

@@ -48,19 +48,23 @@ const MAX_NETWORKS = 10_000
  * Returns the secret of a client port, which is that of the replica by default. Throws an `EpaxosError` with code
  * `configuration` if it is too short, or if the host is beyond loopback and the secret or TLS is missing.
  */
-export function secretOfPort({ security, follower }: Requests, host: string, given: Secrets | string | undefined): Secrets {
+export function secretOfPort(replica: Requests, host: string, given: Secrets | string | undefined): Secrets {
+  const { security, follower } = replica
   if (follower !== undefined && given !== undefined)
     throw new EpaxosError(ErrorCode.configuration, 'invalid secret: the ports of a follower have that of the replica')
   const secret = given === undefined ? security.secrets : checkedSecrets(given)
-  // A follower with a follower secret is never open: it admits the users of the cluster.
-  const isClosed = secret !== null || (follower !== undefined && security.followerSecrets !== null)
-  if (!isClosed && !isLoopback(host)) {
+  if (secret === null && !isNeverOpen(replica) && !isLoopback(host)) {
     const what = `a secret is required to serve clients on a non-loopback address (${host})`
     throw new EpaxosError(ErrorCode.configuration, what)
   }
   const refusal = security.refusalOf(host)
   if (refusal !== null) throw refusal
   return secret
+}
+
+/** Whether the replica is a follower with a follower secret. Without the cluster secret, it admits only users. */
+export function isNeverOpen({ follower, security }: Requests): boolean {
+  return follower !== undefined && security.followerSecrets !== null
 }
 
 /** Authenticates the clients of a port, by the secret or as users. With neither configured, the port is open. */

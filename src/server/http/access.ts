@@ -3,7 +3,7 @@ import { shown } from '../../consensus/base/input.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/addresses.ts'
 import type { Requests } from '../../consensus/node/base/requests.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import type { Accounts, Principal } from '../auth/accounts.ts'
+import { type Accounts, isNeverOpen, type Principal } from '../auth/accounts.ts'
 import type { HttpReply } from './reply.ts'
 import type { Head } from './request.ts'
 
@@ -58,7 +58,7 @@ export class Access {
     if (origin !== '' && !this.#origins.has(origin.toLowerCase())) {
       throw new EpaxosError(ErrorCode.forbidden, 'origin not allowed: it must be listed in --allowed-origins')
     }
-    if (origin !== '' || this.#accounts.secrets !== null || host === '') return
+    if (origin !== '' || this.#accounts.secrets !== null || host === '' || isNeverOpen(this.#replica)) return
     const name = host.toLowerCase().replace(/:\d*$/, '')
     if (isIP(name.replace(/^\[|\]$/g, '')) === 0 && !this.#hosts.has(name)) {
       throw new EpaxosError(

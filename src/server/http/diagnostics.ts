@@ -163,7 +163,7 @@ export class Diagnostics {
 export function shownStatus(replica: Requests): ReplicaStatus {
   const { id, ready, reason, epoch, replicas, roundTripMs, counts, ...others } = replica.quickStatus()
   const { fast, slow, recovered, commands } = counts
-  const { journalWriteMs, oldestUncommittedMs, executed, memory, warnings } = others
+  const { journalWriteMs, oldestUncommittedMs, executed, memory, warnings, followers } = others
   return {
     id,
     ready,
@@ -177,6 +177,7 @@ export function shownStatus(replica: Requests): ReplicaStatus {
     executed,
     memory,
     warnings,
+    followers,
     readOnly: replica.members().readOnly,
   }
 }

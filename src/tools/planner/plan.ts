@@ -13,6 +13,9 @@ export const CONFLICTS = [0, 2, 25, 100] as const
 /** Writes in flight, from all clients, while some of them conflict. */
 const IN_FLIGHT = 30
 
+/** A member sends to its followers every 10 ms, so a write waits this long on average. */
+const FOLLOWER_PACE_MS = 5
+
 /** The number of alternative placements that are listed. */
 const OTHERS = 3
 
@@ -20,6 +23,8 @@ export interface PlanOptions extends Environment {
   readonly by: Criterion
   /** Whether replicas forward the writes of a contended key. Default true. */
   readonly forwarding?: boolean
+  /** The positions in the table of regions with a follower. None by default. */
+  readonly followers?: readonly number[]
 }
 
 /** All times are client-observed, in ms. Writes are acknowledged after execution. */
@@ -65,6 +70,15 @@ export async function planOf(chosen: readonly number[] | number, options: PlanOp
       replica: nameOf(sites[nearest[i] as number] as number),
       writes: CONFLICTS.map((conflicts, k) => ({ conflicts, ...(runs[k]?.[i] as Latencies) })),
     })),
+    /** Each follower, with the member through which it writes fastest, its lag, and a forwarded write, by formula. */
+    followers: (options.followers ?? []).flatMap((follower) =>
+      lowerBounds({ ...options, clients: [follower] }, sites).map(({ site, ms }) => ({
+        region: nameOf(follower),
+        source: nameOf(sites[site] as number),
+        lagMs: (table.roundTripMs[follower]?.[sites[site] as number] as number) / 2 + FOLLOWER_PACE_MS,
+        writeMs: ms + FOLLOWER_PACE_MS,
+      })),
+    ),
     /** While the replica in this region is down. */
     down: sites.map((site, down) => ({
       region: nameOf(site),

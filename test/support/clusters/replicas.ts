@@ -5,6 +5,7 @@ import type { CommandLimits } from '../../../src/consensus/execution/allowance.t
 import type { StateMachine } from '../../../src/consensus/execution/machine.ts'
 import type { Logger } from '../../../src/consensus/node/base/logger.ts'
 import type { EngineKind } from '../../../src/consensus/node/base/requests.ts'
+import type { ReplicaOptions } from '../../../src/consensus/node/options.ts'
 import { Replica } from '../../../src/embedded/replica.ts'
 import { type ClientServer, serveClients } from '../../../src/server/http/server.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
@@ -20,6 +21,7 @@ export interface ReplicasOptions {
   readonly durability?: 'memory' | 'fsync'
   readonly forwarding?: boolean
   readonly secret?: string
+  readonly followerSecret?: ReplicaOptions['followerSecret']
   /** False lets servers listen beyond loopback. */
   readonly tls?: false
   readonly allowedOrigins?: readonly string[]
@@ -115,6 +117,7 @@ export class Replicas {
       advertise: advertise?.[id] || this.url(id),
       ...(this.#folder === null ? {} : { data: join(this.#folder, String(id)) }),
       ...(secret === undefined ? {} : { secret }),
+      ...(this.#options.followerSecret && { followerSecret: this.#options.followerSecret }),
       ...(this.#options.tls === false && { tls: false }),
       ...(this.#options.onFailure && { onFailure: this.#options.onFailure }),
     })

@@ -37,7 +37,7 @@ export const CONVERGE_MS = 20_000
  */
 export async function playRound(arena: Arena, { name, faults, folder }: RoundOptions): Promise<Round> {
   const { cluster, random } = arena
-  const urls = cluster.ids.map((id) => cluster.urls(id))
+  const urls = [...cluster.ids, ...cluster.followerIds].map((id) => cluster.urls(id))
   const redisPorts = cluster.ids.map((id) => cluster.redisPort(id))
   const clients = await Clients.start(urls, redisPorts, random, name)
   const history = join(folder, `${name}.jsonl`)

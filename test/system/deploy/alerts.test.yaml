@@ -13,6 +13,10 @@ tests:
         values: 0 1 0x8
       - series: epaxos_lagging{job="e",instance="b"}
         values: 0 0 1x8
+      - series: epaxos_followers_max_age_seconds{job="e",instance="a"}
+        values: 0.3x10
+      - series: epaxos_followers_max_age_seconds{job="e",instance="b"}
+        values: 0.3+60x10
       - series: epaxos_peer_up{job="e",instance="a",peer="1"}
         values: 1 0x9
       - series: epaxos_peer_up{job="e",instance="b",peer="1"}
@@ -51,6 +55,8 @@ tests:
         eval_time: 9m
         exp_samples:
           - labels: '{alertname="EpaxosNotReady", instance="b"}'
+            value: 1
+          - labels: '{alertname="EpaxosFollowerLagging", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosMemberLagging", instance="b"}'
             value: 1

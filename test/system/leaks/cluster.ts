@@ -21,7 +21,7 @@ export interface ClusterOptions {
   readonly tls?: boolean
   /** Whether the replicas reach each other through proxies; see {@link Cluster.proxies}. */
   readonly proxies?: boolean
-  readonly replica?: Pick<ReplicaOptions, 'checkpointIntervalBytes' | 'sessionTtlMs'>
+  readonly replica?: Pick<ReplicaOptions, 'checkpointIntervalBytes' | 'sessionTtlMs' | 'followerSecret'>
 }
 
 /**

@@ -21,6 +21,7 @@ export const CLUSTERS = {
   checkpoints: { proxies: true, replica: { checkpointIntervalBytes: 32 << 10 } },
   epochs: { proxies: true },
   restarts: {},
+  followers: { replica: { followerSecret: 'the secret of the followers' } },
   caches: {},
   expiry: { replica: { sessionTtlMs: MIN_SESSION_TTL_MS } },
 } satisfies Record<string, ClusterOptions>
@@ -313,6 +314,13 @@ export const RECURRING: readonly Recurring[] = [
       await cluster.withClient(n % 3, { user: unique(n), password: PASSWORD }, writeAndRead)
       await http(cluster, 0, `DELETE /users/${unique(n)}`)
     },
+  },
+  {
+    name: 'a follower that comes and goes',
+    counts: { followers: 6 },
+    lanes: 6,
+    repeat: (cluster, n) => cluster.call('useFollower', n % 3),
+    expired: (cluster) => until(async () => (await cluster.call('followers')) === 0, 'the followers to be gone'),
   },
   {
     name: 'a backup',

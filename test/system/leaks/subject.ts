@@ -83,6 +83,22 @@ const ACTIONS = {
     await client.close()
   },
 
+  /** A follower loads the state, forwards a write, and leaves. */
+  async useFollower(id: number): Promise<void> {
+    const { options, clientPort } = setup.replicas[id] as Setup['replicas'][number]
+    const { secret, followerSecret = '', requestTimeoutMs = 2000 } = options
+    const follow = [`http://127.0.0.1:${clientPort}`]
+    const machine = new KeyValueStore()
+    await using follower = await Replica.open({ follow, machine, secret, followerSecret, requestTimeoutMs })
+    await follower.ready()
+    await follower.delete('key')
+  },
+
+  /** The followers that the members know. */
+  async followers(): Promise<number> {
+    return members.reduce((sum, { replica }) => sum + replica.metrics().followers, 0)
+  },
+
   /** The memory of the recent writes on the replica that has the most. */
   async recentBytes(): Promise<number> {
     return Math.max(...members.map(({ machine }) => machine.recent.bytes))

@@ -11,6 +11,8 @@ import { HANG_MS } from '../../support/until.ts'
 
 export interface LiveOptions {
   readonly replicas?: number
+  /** The number of followers, whose ids come after those of the replicas. 0 by default. */
+  readonly followers?: number
   /** The engine of each replica; wasm by default. */
   readonly engines?: readonly ('wasm' | 'reference')[]
   /** By replica: the server of its peer port; if absent, each chooses by itself. */
@@ -57,22 +59,22 @@ export class LiveCluster {
 
   /** Runs `body` with a cluster that is ready; stops the cluster in order afterwards, however `body` ended. */
   static async use(options: LiveOptions, body: (cluster: LiveCluster) => Promise<void>): Promise<void> {
-    const { replicas = 3, via = async (_from, _to, port) => port, keepOnFailure = false } = options
-    const ports = await freePorts(3 * replicas)
+    const { replicas = 3, followers = 0, via = async (_from, _to, port) => port, keepOnFailure = false } = options
+    const ports = await freePorts(3 * replicas + 2 * followers)
     const own = ports.slice(0, replicas)
     const seen = (from: number) => Promise.all(own.map((port, to) => (to === from ? port : via(from, to, port))))
     const peers = await Promise.all(own.map((_, from) => seen(from)))
-    const [clients, redisPorts] = [ports.slice(replicas, 2 * replicas), ports.slice(2 * replicas)]
+    const [clients, redisPorts] = [ports.slice(replicas, 2 * replicas + followers), ports.slice(2 * replicas + followers)]
     const cluster = new LiveCluster(options, peers, clients, redisPorts)
     let failed = true
     try {
       await options.prepare?.(cluster.folder)
-      for (const id of cluster.ids) cluster.start(id)
+      for (const id of cluster.#all) cluster.start(id)
       if (options.unready !== true) await cluster.allReady()
       await body(cluster)
       failed = false
     } finally {
-      await Promise.all(cluster.ids.map((id) => cluster.stop(id, 'SIGTERM')))
+      await Promise.all(cluster.#all.map((id) => cluster.stop(id, 'SIGTERM')))
       if (failed && keepOnFailure) console.log(`the data directories are in ${cluster.folder}`)
       else rmSync(cluster.folder, { recursive: true, force: true })
     }
@@ -82,9 +84,19 @@ export class LiveCluster {
     return this.#peers.map((_, id) => id)
   }
 
-  /** The WebSocket URLs; that of `first` comes first. */
+  get followerIds(): number[] {
+    return this.#all.slice(this.#peers.length)
+  }
+
+  get #all(): number[] {
+    return [...this.#clients.keys()]
+  }
+
+  /** The WebSocket URLs of the members, after that of `first`. */
   urls(first = 0): string[] {
-    return [...this.#clients.slice(first), ...this.#clients.slice(0, first)].map((address) => `ws://${address}`)
+    const members = this.#clients.slice(0, this.#peers.length)
+    const others = [...members.slice(first + 1), ...members.slice(0, first)]
+    return [this.#clients[first], ...others].map((address) => `ws://${address}`)
   }
 
   /** Returns a replica's HTTP URL. */
@@ -100,9 +112,10 @@ export class LiveCluster {
   /** Starts a replica by its own command line, behind `before` if it is given. */
   start(id: number, before = this.#options.before): void {
     const { engines, nodes, servers, flags = [] } = this.#options
-    const peers = (this.#peers[id] as readonly string[]).join(',')
+    const peers = this.#peers[id]?.join(',')
+    const role = peers === undefined ? ['--follow', this.urls().join(',')] : ['--id', `${id}`, '--peers', peers]
     const line = [
-      ...['replica', '--id', `${id}`, '--peers', peers, '--client', this.#clients[id] as string],
+      ...['replica', ...role, '--client', this.#clients[id] as string],
       ...['--redis', `127.0.0.1:${this.redisPort(id)}`],
       ...['--data', join(this.folder, `${id}`), '--engine', engines?.[id] ?? 'wasm', '--log-level', 'warn'],
       ...(servers?.[id] === undefined ? [] : ['--server', servers[id]]),
@@ -158,13 +171,13 @@ export class LiveCluster {
   }
 
   allReady(): Promise<void> {
-    return allReadyAt(this.ids.map((id) => this.url(id)))
+    return allReadyAt(this.#all.map((id) => this.url(id)))
   }
 
   /** Waits until all replicas have executed the same instances, and none is pending. */
   converged(limitMs = HANG_MS): Promise<void> {
     return convergedAt(
-      this.ids.map((id) => this.url(id)),
+      this.#all.map((id) => this.url(id)),
       limitMs,
     )
   }

@@ -18,7 +18,7 @@
  *
  * `--only` keeps the seeds that draw two binaries (`upgrades`), clients of `collections`, any `applications`, those on
  * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, tiny `shares`, `regions`, a
- * `demanding` machine, or `long` keys and strings.
+ * `demanding` machine, `long` keys and strings, or `followers`.
  */
 import { parseArgs } from 'node:util'
 import { ENDS } from '../../core/protocol/explore/steps.ts'

@@ -1,3 +1,4 @@
+import { followersIn } from '../followers.ts'
 import { HealthMeter } from '../health.ts'
 import type { StreamEvent, Vitals } from '../wire.ts'
 import { hasUnsavedEdits, startEditor } from './editor.ts'
@@ -6,7 +7,7 @@ import { showExplanation } from './explanation-panel.ts'
 import { addSteps, hotKeys, showMembers, startGraph } from './graph.ts'
 import { showLost, showRefused, showVerdict } from './headline.ts'
 import { readKeys, showWritten, startKeys } from './keys.ts'
-import { showHealth } from './metrics.ts'
+import { showFollowers, showHealth } from './metrics.ts'
 import { endSession, forgetSecret, hasSecret, signIn, startSession } from './session.ts'
 import { follow } from './stream.ts'
 
@@ -73,6 +74,7 @@ function takeVitals(vitals: Vitals): void {
   const health = meter.take(vitals, hotKeys())
   showVerdict(health.verdict, own)
   showHealth(health)
+  showFollowers(followersIn(vitals.replicas))
   showWritten(vitals.written ?? [])
 }
 

@@ -1,4 +1,5 @@
 import { msText } from '../explanation.ts'
+import type { ShownFollower } from '../followers.ts'
 import type { Health } from '../health.ts'
 import { bytesText } from '../units.ts'
 import { type Cell, element, fillTable, the } from './elements.ts'
@@ -52,6 +53,16 @@ function showReplicas(replicas: Health['replicas']): void {
     ...replicas.map(({ id }) => asFigure(roundedMs(replica.roundTripMs[id] || null))),
   ])
   fillTable(the('replicas'), [...head.slice(0, 2), ...[...head.slice(2), ...peers].map(asFigure)], rows)
+}
+
+export function showFollowers(followers: readonly ShownFollower[]): void {
+  the('followers').hidden = followers.length === 0
+  const rows = followers.map(({ name, source, ageMs }): Cell[] => [
+    name,
+    source === null ? '–' : `replica ${source}`,
+    asFigure(ageMs === null ? 'loading' : msText(ageMs)),
+  ])
+  fillTable(the('followers'), ['follower', 'follows', asFigure('lag')], rows)
 }
 
 const asFigure = (text: string): Cell => ({ figure: text })

@@ -60,6 +60,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   leases: withScenario('leases'),
   messages: ({ seed }) => publishing(seed),
   local: withScenario('local'),
+  followers: withScenario('followers'),
   'local across regions': (drawn) => {
     const options = drawn.replicas === 3 ? withScenario('local')(drawn) : null
     return options && acrossRegions({ ...options, durationMs: 3 * DURATION_MS })

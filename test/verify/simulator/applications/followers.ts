@@ -122,7 +122,7 @@ export class Followers implements Scenario {
     const reply = await client.call('INCR', KEY)
     if (reply instanceof Failure) this.#counter.failed(true)
     else this.#incremented(reply as number, seen)
-    for (const run of this.#runs) this.#readStale(run)
+    for (const run of this.#runs.filter(Boolean)) this.#readStale(run)
   }
 
   async library({ host }: LibraryClient): Promise<void> {
