@@ -121,30 +121,13 @@ export class FollowerRequests {
     const upTo = mode === 'min' ? decodeToken(min, { clusterId: clusterId(), epoch }, rows) : null
     if (startsWithQuery(group, machine)) {
       if (mode === 'log') throw queryInLog()
-      if (mode === 'linearizable' || mode === 'ordered') this.#queryAfterMember(group, respond, requester)
+      if (mode === 'linearizable' || mode === 'ordered') this.#forward(group, 'linearizable', respond, requester)
       else this.#reads.query(group, upTo ?? 'stale', respond, requester)
     } else if (upTo !== null) {
       if (!this.#reads.submit(group, clock.now(), upTo, respond, false, requester)) throw notOneKey()
     } else if (mode === 'stale' || (mode === 'local' && !this.#expiries.mayBeDue(group)))
       this.#staleReads.submit(group, respond, requester, mode === 'stale')
     else this.#forward(group, mode, respond, requester)
-  }
-
-  /**
-   * The response of the member only shows that the local state is current. The query runs here again, because callers
-   * continue it with local reads, and compare its results with the local state.
-   */
-  #queryAfterMember(group: Uint8Array, respond: Respond, requester: Requester): void {
-    const copy = Uint8Array.from(group)
-    const onResponse: Respond = (response) => {
-      if (response.outcome !== 'done') return respond(response)
-      try {
-        this.#reads.query(copy, 'stale', respond, requester)
-      } catch (error) {
-        respond(refusalBy(error))
-      }
-    }
-    this.#forward(group, 'linearizable', onResponse, requester)
   }
 
   #forward(group: Uint8Array, mode: ReadMode, respond: Respond, { login, stream, onlyReads }: Requester): void {

@@ -5,8 +5,6 @@ import type { StateMachine } from '../consensus/execution/machine.ts'
 import { MachineGate } from '../consensus/execution/machine-gate.ts'
 import { MemoryBudget } from '../consensus/flow/memory-budget.ts'
 import { type Metrics, statusOf } from '../consensus/metrics/metrics.ts'
-import { CLIENT_SHARE, memoryShares } from '../consensus/system/memory.ts'
-import { acceptedSecrets } from '../consensus/tls/secrets.ts'
 import type { FollowerParts } from '../consensus/node/assemble.ts'
 import { Drain } from '../consensus/node/base/drain.ts'
 import { guardedClock } from '../consensus/node/base/guard.ts'
@@ -37,6 +35,8 @@ import { REPORT_MS } from '../consensus/node/followers/messages.ts'
 import { InstanceObservers } from '../consensus/node/member/instance-observers.ts'
 import { NO_MEMBER } from '../consensus/node/member/metrics.ts'
 import { ReadinessLog } from '../consensus/node/readiness-log.ts'
+import { CLIENT_SHARE, memoryShares } from '../consensus/system/memory.ts'
+import { acceptedSecrets } from '../consensus/tls/secrets.ts'
 import { asError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { FORMAT_VERSION, MIN_CLUSTER_VERSION } from '../core/protocol/cluster-version.ts'
 import { FollowerRequests } from './follower-requests.ts'
@@ -131,7 +131,17 @@ export class Follower implements Service, FollowerPort {
     const { client: network = systemPlatform, sessionLimits } = platform as FollowerPlatform
     const links = new MemberLinks({ follow, platform: network, report, onLink: arm, failed })
     const clusterId = () => links.clusterId ?? ''
-    const shared = { links, machine, clock, logger, requestTimeoutMs, memoryBudget: this.budget, clusterId, arm, failed }
+    const shared = {
+      links,
+      machine,
+      clock,
+      logger,
+      requestTimeoutMs,
+      memoryBudget: this.budget,
+      clusterId,
+      arm,
+      failed,
+    }
     this.#links = links
     this.#replicator = new Replicator({
       ...shared,
@@ -301,7 +311,9 @@ export class Follower implements Service, FollowerPort {
 
   get executing(): EpochInstance | null {
     const { state } = this.#replicator
-    return state?.unfinished ? { epoch: state.info.epoch, row: state.unfinished.row, slot: state.unfinished.slot } : null
+    return state?.unfinished
+      ? { epoch: state.info.epoch, row: state.unfinished.row, slot: state.unfinished.slot }
+      : null
   }
 
   hasExecuted({ epoch, row, slot }: EpochInstance): boolean {

@@ -116,7 +116,8 @@ export class MemberLinks {
     link.onUrls = () => {
       if (link.leaving) return link.close()
       this.#urls.learn(link.clientUrls, url, link.epoch)
-      if (link.clientUrls.join() !== this.clientUrls.join() && link.epoch >= this.#epoch) this.clientUrls = link.clientUrls
+      if (link.clientUrls.join() !== this.clientUrls.join() && link.epoch >= this.#epoch)
+        this.clientUrls = link.clientUrls
       this.#epoch = Math.max(this.#epoch, link.epoch)
     }
     link.onUrls()

@@ -213,7 +213,10 @@ export class Relay {
 
   #giveUp(request: Forwarded, { code, message }: EpaxosError): void {
     const isUnsent = request.channel.unsent.has(request)
-    this.#end(request, isUnsent ? { outcome: 'refused', code: ErrorCode.notReady, message } : { outcome: 'unknown', code, message })
+    this.#end(
+      request,
+      isUnsent ? { outcome: 'refused', code: ErrorCode.notReady, message } : { outcome: 'unknown', code, message },
+    )
   }
 
   /** Ends all requests, and closes all connections. */

@@ -224,7 +224,8 @@ export class Replicator {
       if (stream.loading !== null) this.#leave(stream, 'more was written during the load than this follower can buffer')
       return
     }
-    if (stream.credits === MAX_CREDITS || (2 * stream.credits > MAX_CREDITS && nowMs - stream.renewedMs < RENEW_MS)) return
+    if (stream.credits === MAX_CREDITS || (2 * stream.credits > MAX_CREDITS && nowMs - stream.renewedMs < RENEW_MS))
+      return
     const more = encodeFollowRequest({ type: 'more', sentMs: Math.floor(nowMs) })
     const onResponse = guarded(failed, (response: ConnectionResponse) => this.#onResponse(stream, response))
     for (stream.renewedMs = nowMs; stream.credits < MAX_CREDITS; stream.credits++) stream.link.send(more, onResponse)

@@ -4,6 +4,7 @@ import { connect } from '../../src/client/index.ts'
 import { Replica as ConsensusReplica, type StateMachine } from '../../src/consensus/index.ts'
 import { getCommand, jsonMachine, KeyValueStore, putCommand, Replica, type ReplicaOptions } from '../../src/index.ts'
 import { type TestCluster, testCluster } from '../../src/testing/index.ts'
+import { throws } from '../support/throws.ts'
 
 const test = suite('followers in a test cluster')
 
@@ -64,7 +65,7 @@ test('moves without a reload when its source crashes or is removed, and a watch 
   await cluster.advance(2000)
   await increment()
   const seen: string[] = []
-  for await (const change of watch) if (seen.push(change.type === 'put' ? change.value : change.type) === 3) break
+  for await (const change of watch) if (seen.push(change.value ?? change.type) === 3) break
   assert.equal(seen, ['1', '2', '3'])
   assert.is(cluster.replica(FOLLOWER).status().epoch, 1)
   assert.is(following(cluster).loads, 1)
@@ -125,9 +126,12 @@ test('follows any state machine', async () => {
 })
 
 const adding = (step: number, version = 0) =>
-  jsonMachine({ add: { keys: () => ['n'], run: ([n]: number[]) => ({ values: [(n ?? 0) + step] }) } }, {
-    version,
-  })
+  jsonMachine(
+    { add: { keys: () => ['n'], run: ([n]: number[]) => ({ values: [(n ?? 0) + step] }) } },
+    {
+      version,
+    },
+  )
 
 test('stops if an instance has another effect than on its source', async () => {
   const failures: Error[] = []
@@ -139,7 +143,7 @@ test('stops if an instance has another effect than on its source', async () => {
     failures.map((error) => (error as { code?: string }).code),
     ['contradiction'],
   )
-  assert.throws(() => cluster.replica(FOLLOWER).readStale(getCommand('n')), /shutting down/)
+  throws(() => cluster.replica(FOLLOWER).readStale(getCommand('n')), /shutting down/)
 })
 
 test('the automatic upgrade waits for an older follower, which a manual one stops', async () => {
@@ -162,7 +166,10 @@ test('stops if the state exceeds its memory, and never lowers the limit of the c
   await cluster.advance(2000)
   for (const key of 'abc') await cluster.replica(0).put(key, new Uint8Array(600_000))
   await cluster.advance(500)
-  assert.match((await failureOf(cluster.replica(FOLLOWER).ready())).message, 'exceeds the memory limit of this follower')
+  assert.match(
+    (await failureOf(cluster.replica(FOLLOWER).ready())).message,
+    'exceeds the memory limit of this follower',
+  )
 })
 
 test('refuses what only members do, and names one', async () => {
@@ -193,7 +200,10 @@ test('invalid options are refused', async () => {
     assert.is(code, 'configuration')
     assert.match(message, text)
   }
-  assert.match((await failureOf(ConsensusReplica.create({ machine: machine(), follow }))).message, "Replica of 'epaxos'")
+  assert.match(
+    (await failureOf(ConsensusReplica.create({ machine: machine(), follow }))).message,
+    "Replica of 'epaxos'",
+  )
 })
 
 test.run()

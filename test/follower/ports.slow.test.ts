@@ -69,7 +69,7 @@ test.after(async () => {
 test('HTTP and the library write as their own user, and exactly once across follower and member', async () => {
   const session = { 'epaxos-session': 's', 'epaxos-request': '1' }
   for (const url of [follower.url, members.url(1), follower.url])
-    assert.match(await http(url, 'POST /increment/a1', AS_ANN, '', session), /^200 \D*1\D*$/)
+    assert.match(await http(url, 'POST /kv/a1/increment', AS_ANN, '', session), /^200 \D*1\D*$/)
   assert.is(await http(follower.url, 'GET /kv/a1?consistency=stale', AS_ANN), '200 1')
   assert.match(await http(follower.url, 'PUT /kv/b', AS_ANN, 'v'), /^403/)
   // The follower has never seen the password of this user, only a proof.
@@ -115,7 +115,12 @@ test('the follower secret admits only the stream, and a user not even that', asy
   const whole = encodeFollowRequest(report)
   for (const end of [5, 32, 33, 40, whole.length - 1]) assert.is(await codeOf(whole.slice(0, end), 'log'), 'malformed')
   await ask(own, report)
-  assert.ok(members.replica(0).status().followers.some(({ name }) => name === 'x?'))
+  assert.ok(
+    members
+      .replica(0)
+      .status()
+      .followers.some(({ name }) => name === 'x?'),
+  )
   for (const link of [own, root]) link.close()
 })
 
@@ -138,6 +143,11 @@ test('Redis clients read, and get an error that names a member for the rest', as
   await members.replica(1).put('r2', 'v')
   assert.is(await client.ask('keys r2'), '*1 $2 r2')
   assert.match(await client.ask('scan 0 match r2 count 1000'), 'r2')
+  const limited = follower.redis()
+  await limited.ask(`auth ann "${ANN.password}"`)
+  await members.replica(2).put('a9', 'v')
+  assert.is(await limited.ask('keys ?9*'), '*1 $2 a9')
+  assert.is(await limited.ask('keys r*'), '*0')
   client.write('multi\r\nget r\r\nexists r2\r\nexec\r\n')
   assert.is((await client.replies(4))[3], '*2 $1 v :1')
   await client.ask('readonly')

@@ -64,7 +64,7 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
     if (child.exitCode === ReplicaExit.refusedByPeers) out.add(member.id)
     // A cluster that has been ready must never be bootstrapped again.
     const line = quoted(commandOf([...member.args, ...(wasReady ? ['--no-bootstrap'] : [])]))
-    printLine(`${member.name} ${endOf(child)}${adviceAfter(child, common.durability, needsSecret, line)}`)
+    printLine(`${members[member.id]?.name} ${endOf(child)}${adviceAfter(child, common.durability, needsSecret, line)}`)
   })
   onSecondSignal(() => children.kill())
   for (const { id, name, url } of members) printLine(`${name}  pid ${children.pids[id]}  ${url}`)
@@ -132,14 +132,15 @@ export interface ClusterPlan
 }
 
 /** A replica to start. `args` excludes the program name. */
-export type PlannedReplica = ReturnType<typeof membersOf>[number]
+export type PlannedReplica = Omit<ReturnType<typeof membersOf>[number], 'name'>
 
 /** Returns the members, and then the followers. Each follower prefers another member. */
 export function membersOf(plan: ClusterPlan, followerSecretFile?: string) {
   const { replicas, followers = 0 } = plan
   const ids = Array.from({ length: replicas }, (_, id) => id)
   const peers = ids.map((id) => `${HOST}:${plan.peerPort + id}`).join(',')
-  const urlOf = (id: number) => `${plan.common.tlsCert === undefined ? 'http' : 'https'}://${HOST}:${plan.clientPort + id}`
+  const urlOf = (id: number) =>
+    `${plan.common.tlsCert === undefined ? 'http' : 'https'}://${HOST}:${plan.clientPort + id}`
   const secret = followerSecretFile === undefined ? [] : ['--follower-secret-file', followerSecretFile]
   return Array.from({ length: replicas + followers }, (_, id) => {
     const redis = plan.redisPort ? ['--redis', `${HOST}:${plan.redisPort + id}`] : []

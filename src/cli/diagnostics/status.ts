@@ -154,7 +154,10 @@ function statusTable(reports: readonly Report[]): string {
   return `${[...aligned(narrow), ...notes].join('\n')}\n`
 }
 
-function followerText({ version, ready, reason, warnings }: Status, { source, ageMs }: NonNullable<Status['following']>): string {
+function followerText(
+  { version, ready, reason, warnings }: Status,
+  { source, ageMs }: NonNullable<Status['following']>,
+): string {
   const state = ready ? `ready, ${ageMs} ms behind` : `not ready: ${reason}`
   const lines = [`follower of ${source ?? 'no member'}, version ${version}: ${state}`]
   return `${[...lines, ...warnings.map((warning) => `warning: ${warning}`)].join('\n')}\n`

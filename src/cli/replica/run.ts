@@ -47,7 +47,8 @@ export async function runReplica(given: ParsedInput<typeof description.flags>): 
     if (restore !== undefined && !(await shutdown.after(restoreAtBootstrap(restore, options, logger, tokenFloor))))
       return ReplicaExit.stopped
     const replica = await Replica.create(options)
-    if (options.tls || options.secret instanceof SecretFile || options.followerSecret) hangUp = () => void reload(replica, logger)
+    if (options.tls || options.secret instanceof SecretFile || options.followerSecret)
+      hangUp = () => void reload(replica, logger)
     const unfinished = await serve(replica, given, { ...options, ...shares }, shutdown)
     if (shutdown.failure !== null) throw shutdown.failure
     if (unfinished > 0)

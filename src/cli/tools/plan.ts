@@ -66,7 +66,14 @@ export type PlanResult = Awaited<ReturnType<typeof resultOf>>
 const MAX_COLUMNS = 5
 
 export function textOf({ clients, plans }: PlanResult): string {
-  const texts = plans.map((plan) => [...adviceOf(plan), '', ...writesOf(plan), '', ...followersOf(plan), ...othersOf(plan, clients)])
+  const texts = plans.map((plan) => [
+    ...adviceOf(plan),
+    '',
+    ...writesOf(plan),
+    '',
+    ...followersOf(plan),
+    ...othersOf(plan, clients),
+  ])
   return `${texts.map((lines) => lines.join('\n')).join('\n\n\n')}\n`
 }
 

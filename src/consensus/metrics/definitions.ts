@@ -214,7 +214,10 @@ export const METRICS = {
   followers: gauge('epaxos_followers', 'Followers that are connected to this member.'),
   followersMaxAgeMs: gauge('epaxos_followers_max_age_seconds', 'The largest lag of those followers that have a state.'),
   followersLogBytes: gauge('epaxos_followers_log_bytes', 'Memory of the recent writes that are kept for followers.'),
-  followersSentBytes: counter('epaxos_followers_sent_bytes_total', 'Bytes of writes and checkpoints sent to followers.'),
+  followersSentBytes: counter(
+    'epaxos_followers_sent_bytes_total',
+    'Bytes of writes and checkpoints sent to followers.',
+  ),
   followersCheckpoints: counter('epaxos_followers_checkpoints_total', 'Checkpoints that were taken for followers.'),
   followerAgeMs: gauge('epaxos_follower_age_seconds', 'On a follower with a state: the bound on its staleness.'),
   followerLoads: counter('epaxos_follower_loads_total', 'Checkpoints that this follower has loaded.'),

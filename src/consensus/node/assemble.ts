@@ -136,7 +136,13 @@ async function openParts<Made>(
 async function followerSecurity(options: ResolvedOptions, { usesTls }: FollowSettings): Promise<Security> {
   const { tls, clientUrl, logger, secret, waivesTls } = options
   const host = URL.parse(clientUrl)?.hostname.replace(/^\[|\]$/g, '') ?? 'localhost'
-  return new Security(tls && (await Credentials.open(tls, host)), logger, secret, usesTls || !waivesTls, options.followerSecret)
+  return new Security(
+    tls && (await Credentials.open(tls, host)),
+    logger,
+    secret,
+    usesTls || !waivesTls,
+    options.followerSecret,
+  )
 }
 
 /**

@@ -11,7 +11,14 @@ import { isInMachine } from '../execution/user-code.ts'
 import type { WatchPoll } from '../execution/watch.ts'
 import { realClock } from './base/clock.ts'
 import { SILENT, warn } from './base/logger.ts'
-import { ANY_REQUESTER, type Consistency, type GroupResponse, notReadyRefusal, type Requests, refusalBy } from './base/requests.ts'
+import {
+  ANY_REQUESTER,
+  type Consistency,
+  type GroupResponse,
+  notReadyRefusal,
+  type Requests,
+  refusalBy,
+} from './base/requests.ts'
 import { CallQueue, type CallQueueOptions } from './call-queue.ts'
 
 export interface QueryOptions extends Abortable {

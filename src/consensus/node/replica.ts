@@ -11,7 +11,15 @@ import type { Metrics } from '../metrics/metrics.ts'
 import { type AnyParts, assemble, type FollowerParts, memberService } from './assemble.ts'
 import { DRAIN_TIMEOUT_MS } from './base/drain.ts'
 import { warn } from './base/logger.ts'
-import { type Backup, type ChangeRequest, type Members, REQUESTS, type Requests, type Service, type Status } from './base/requests.ts'
+import {
+  type Backup,
+  type ChangeRequest,
+  type Members,
+  REQUESTS,
+  type Requests,
+  type Service,
+  type Status,
+} from './base/requests.ts'
 import type { Security } from './base/security.ts'
 import {
   askReplica,

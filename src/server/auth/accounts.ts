@@ -138,7 +138,9 @@ export class Accounts {
   /** The principal, if this password was already verified from this network; otherwise null: call {@link login}. */
   known(name: string, password: string, address: string): Principal | null {
     const user = this.#knownFrom(networkOf(address), name)
-    return user !== undefined && this.#passwords.isKnown(password, user.credentials) ? this.#as(user, { password }) : null
+    return user !== undefined && this.#passwords.isKnown(password, user.credentials)
+      ? this.#as(user, { password })
+      : null
   }
 
   /**
@@ -251,7 +253,8 @@ export class Accounts {
 
   /** The members may stop accepting a secret, or clients without one. */
   #refreshTrust(follower: FollowerPort): void {
-    const trusted = acceptedSecrets(this.secrets).filter((secret) => follower.verdictOn(secret)).length + Number(this.isOpen)
+    const trusted =
+      acceptedSecrets(this.secrets).filter((secret) => follower.verdictOn(secret)).length + Number(this.isOpen)
     const isFewer = trusted < this.#trusted
     this.#trusted = trusted
     if (isFewer) this.#endInvalid()
@@ -387,7 +390,13 @@ export class Principal {
    * @param login what a follower presents to a member for this client
    * @param isTrusted whether a principal without a user has full access
    */
-  constructor(replica: Requests, shards: ShardMap | null, user: User | null, login?: Login, isTrusted: () => boolean = () => false) {
+  constructor(
+    replica: Requests,
+    shards: ShardMap | null,
+    user: User | null,
+    login?: Login,
+    isTrusted: () => boolean = () => false,
+  ) {
     this.#login = replica.follower && login
     this.#shards = shards
     this.#replica = replica
@@ -439,7 +448,8 @@ export class Principal {
 
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void {
     const passed = this.#authorize(group, respond)
-    if (passed !== null) this.#replica.read(passed, mode, this.#recheckOnResponse(group, respond), min, this.#named(requester))
+    if (passed !== null)
+      this.#replica.read(passed, mode, this.#recheckOnResponse(group, respond), min, this.#named(requester))
   }
 
   #named(requester: Requester | undefined): Requester | undefined {

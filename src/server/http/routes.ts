@@ -231,7 +231,8 @@ export class Routes {
     const { id, forWrites } = this.#replica
     if (!isForWrites || (id !== null && forWrites.includes(id))) return reply.json({ ready: true })
     // A follower is no target for proxies that send Redis writes.
-    if (this.#replica.follower) return reply.refuse(ErrorCode.notReady, this.#replica.follower.refusal('all writes').message)
+    if (this.#replica.follower)
+      return reply.refuse(ErrorCode.notReady, this.#replica.follower.refusal('all writes').message)
     reply.refuse(ErrorCode.diskFull, 'this replica is not accepting writes, but other replicas are')
   }
 

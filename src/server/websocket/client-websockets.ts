@@ -89,7 +89,8 @@ type Principal = Pick<Requests, 'submit' | 'read'>
 
 /** The follower secret admits nothing but the requests of followers, which do not pass through a principal. */
 const FOLLOWER: Principal = {
-  submit: (_, respond) => respond(refusal(ErrorCode.forbidden, 'permission denied: the follower secret only lets a follower replicate')),
+  submit: (_, respond) =>
+    respond(refusal(ErrorCode.forbidden, 'permission denied: the follower secret only lets a follower replicate')),
   read: (group, _, respond) => FOLLOWER.submit(group, respond),
 }
 
@@ -440,7 +441,8 @@ export class ClientWebSockets {
   #admit(connection: ClientConnection, expected: string, principal: Principal, proof?: Uint8Array): void {
     if (connection.socket === null) return
     const { id, clusterId, notReady } = this.#replica
-    if (id === null && this.#replica.follower === undefined) return this.#refuse(connection, ErrorCode.notReady, 'this replica has not joined a cluster yet')
+    if (id === null && this.#replica.follower === undefined)
+      return this.#refuse(connection, ErrorCode.notReady, 'this replica has not joined a cluster yet')
     if (clusterId === null) return this.#refuse(connection, ErrorCode.notReady, 'the cluster is not bootstrapped yet')
     if (expected !== '' && expected !== clusterId) {
       return this.#refuse(connection, ErrorCode.foreignCluster, `this replica belongs to another cluster: ${clusterId}`)
@@ -451,9 +453,10 @@ export class ClientWebSockets {
     this.#endHandshake(connection)
     connection.stage = 'admitted'
     connection.principal = principal
-    if (principal !== FOLLOWER) connection.unsubscribe = this.#accounts.onInvalidated(principal, () =>
-      this.#drop(connection, 'user was changed or removed, or secret was removed'),
-    )
+    if (principal !== FOLLOWER)
+      connection.unsubscribe = this.#accounts.onInvalidated(principal, () =>
+        this.#drop(connection, 'user was changed or removed, or secret was removed'),
+      )
     connection.socket.markAuthenticated()
     connection.socket.send(this.#welcome(proof))
   }

@@ -78,7 +78,9 @@ export async function proveUser(
   exchange: Exchange,
 ): Promise<{ readonly proof: Uint8Array; readonly signature: Uint8Array }> {
   const { clientKey, serverKey } =
-    'clientKey' in salted ? salted : { clientKey: await hmac(salted, CLIENT_KEY), serverKey: await hmac(salted, SERVER_KEY) }
+    'clientKey' in salted
+      ? salted
+      : { clientKey: await hmac(salted, CLIENT_KEY), serverKey: await hmac(salted, SERVER_KEY) }
   const message = messageOf(exchange)
   const proof = xor(clientKey, await hmac(await sha256(clientKey), message))
   return { proof, signature: await hmac(serverKey, message) }
@@ -91,12 +93,20 @@ export interface UserKeys {
 }
 
 /** Returns the keys behind a proof. They are the user's only if the proof is right. */
-export async function keysOf({ storedKey, serverKey }: Credentials, exchange: Exchange, proof: Uint8Array): Promise<UserKeys> {
+export async function keysOf(
+  { storedKey, serverKey }: Credentials,
+  exchange: Exchange,
+  proof: Uint8Array,
+): Promise<UserKeys> {
   return { clientKey: xor(await hmac(storedKey, messageOf(exchange)), proof), serverKey }
 }
 
 /** Verifies a client's proof, and returns the server's signature; null if the proof is wrong. */
-export async function verifyProof(credentials: Credentials, exchange: Exchange, proof: Uint8Array): Promise<Uint8Array | null> {
+export async function verifyProof(
+  credentials: Credentials,
+  exchange: Exchange,
+  proof: Uint8Array,
+): Promise<Uint8Array | null> {
   const { clientKey, serverKey } = await keysOf(credentials, exchange, proof)
   const isValid = proof.length === KEY_BYTES && areEqual(await sha256(clientKey), credentials.storedKey)
   return isValid ? hmac(serverKey, messageOf(exchange)) : null

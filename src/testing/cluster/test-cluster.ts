@@ -262,7 +262,8 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
     const options = { ...this.#options, machine: (this.#releases[id] as Release<Machine>)() }
     const { onFailure = (error: Error) => void this.#failures.push(error) } = options
     const peers = Array.from({ length: this.#members }, (_, at) => `127.0.0.1:${7101 + at}`)
-    if (id < this.#members) return await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })
+    if (id < this.#members)
+      return await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })
     const follow = peers.map((peer) => `ws://${peer}/client`)
     const reach = (url: string) => {
       const member = follow.indexOf(url)

@@ -74,7 +74,11 @@ export interface ReplicaStatus {
   readonly warnings?: readonly string[]
   readonly readOnly?: boolean
   /** The followers that are connected to it. Other versions may omit them. */
-  readonly followers?: readonly { readonly name: string; readonly ageMs: number | null; readonly isStreaming: boolean }[]
+  readonly followers?: readonly {
+    readonly name: string
+    readonly ageMs: number | null
+    readonly isStreaming: boolean
+  }[]
 }
 
 /** Parses server-sent events from chunks of a stream, buffering an incomplete line. */

@@ -140,6 +140,16 @@ const isolateAndKill: Fault = async (arena) => {
   await Promise.all([isolate(arena), killOne(arena)])
 }
 
+/** The follower is frozen or killed, and its clients fail over. */
+const stopFollower: Fault = async ({ cluster, random }) => {
+  const id = random.pick(cluster.followerIds)
+  if (random.chance(0.5)) cluster.signal(id, 'SIGSTOP')
+  else await cluster.stop(id, 'SIGKILL')
+  await pause(between(random, 200, 4000))
+  if (cluster.isRunning(id)) cluster.signal(id, 'SIGCONT')
+  else cluster.start(id)
+}
+
 export const FAULTS: Readonly<Record<string, Fault>> = {
   killOne,
   killMajority,
@@ -153,5 +163,6 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
   breakLinks,
   delay,
   isolateAndKill,
+  stopFollower,
   ...(hasSlowDisk ? { slowDisk: slowDiskFor } : {}),
 }

@@ -88,15 +88,18 @@ async function playOnOneCluster(options: SeriesOptions, random: Random, summary:
   const links = new Links()
   options.log(`${replicas} replicas, engines ${engines.join(' ')}, ${flags.join(' ')}`)
   try {
-    await LiveCluster.use({ replicas, followers: 1, engines, flags, via: links.via, keepOnFailure: true }, async (cluster) => {
-      for (let n = 0; n < ROUNDS_PER_CLUSTER && options.goOn(summary.rounds); n++) {
-        const faults = options.faults ?? drawFaults(random)
-        const name = `r${summary.rounds}`
-        const round = await playRound({ cluster, links, random }, { name, faults, folder: options.folder })
-        add(summary, round, faults)
-        options.log(`${name}: ${describe(round)}; ${faults.join(' ')}`)
-      }
-    })
+    await LiveCluster.use(
+      { replicas, followers: 1, engines, flags, via: links.via, keepOnFailure: true },
+      async (cluster) => {
+        for (let n = 0; n < ROUNDS_PER_CLUSTER && options.goOn(summary.rounds); n++) {
+          const faults = options.faults ?? drawFaults(random)
+          const name = `r${summary.rounds}`
+          const round = await playRound({ cluster, links, random }, { name, faults, folder: options.folder })
+          add(summary, round, faults)
+          options.log(`${name}: ${describe(round)}; ${faults.join(' ')}`)
+        }
+      },
+    )
   } finally {
     await links.close()
   }

@@ -64,7 +64,10 @@ export class LiveCluster {
     const own = ports.slice(0, replicas)
     const seen = (from: number) => Promise.all(own.map((port, to) => (to === from ? port : via(from, to, port))))
     const peers = await Promise.all(own.map((_, from) => seen(from)))
-    const [clients, redisPorts] = [ports.slice(replicas, 2 * replicas + followers), ports.slice(2 * replicas + followers)]
+    const [clients, redisPorts] = [
+      ports.slice(replicas, 2 * replicas + followers),
+      ports.slice(2 * replicas + followers),
+    ]
     const cluster = new LiveCluster(options, peers, clients, redisPorts)
     let failed = true
     try {

@@ -35,7 +35,13 @@ export class Security {
   readonly #loggedAtMs = new Map<string, number>()
   #isRefreshing = false
 
-  constructor(tls: Credentials | null, logger: Logger, secrets: Secrets = null, requiresTls = false, followerSecrets: Secrets = null) {
+  constructor(
+    tls: Credentials | null,
+    logger: Logger,
+    secrets: Secrets = null,
+    requiresTls = false,
+    followerSecrets: Secrets = null,
+  ) {
     this.followerSecrets = followerSecrets
     this.secrets = secrets
     this.requiresTls = requiresTls
@@ -46,7 +52,9 @@ export class Security {
 
   /** Human-readable warnings for the operator. */
   get warnings(): readonly string[] {
-    return [this.#plain, this.#expiry, this.#refusal, this.#secretRefusal, this.#followerSecretRefusal].filter((warning) => warning !== null)
+    return [this.#plain, this.#expiry, this.#refusal, this.#secretRefusal, this.#followerSecretRefusal].filter(
+      (warning) => warning !== null,
+    )
   }
 
   /** The security fields of `GET /status`. */

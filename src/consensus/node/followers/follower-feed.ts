@@ -208,7 +208,8 @@ export class FollowerFeed {
     const isUnfit = notReady !== null && (this.#notReadyBeats > NOT_READY_BEATS || notReady.kind === 'outvoted')
     for (const [account, follower] of this.#followers) {
       if (account.isClosed) this.#followers.delete(account)
-      if (account.isClosed || isUnfit) this.#endStream(follower, new EpaxosError(ErrorCode.notReady, `${notReady?.text}`))
+      if (account.isClosed || isUnfit)
+        this.#endStream(follower, new EpaxosError(ErrorCode.notReady, `${notReady?.text}`))
     }
     const checkpoint = this.#checkpoint
     if (checkpoint !== null && this.#isLoading) checkpoint.usedMs = nowMs

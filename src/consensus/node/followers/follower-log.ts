@@ -2,7 +2,7 @@ import { contains } from '../../../core/protocol/executed.ts'
 import type { Account } from '../../flow/memory-budget.ts'
 import { ENTRY_HEADER_BYTES, type Entry, type Position, writeEntry } from './messages.ts'
 
-/** A stream starts at a segment, so a follower that moves gets up to this much again. A larger entry is alone in one. */
+/** A stream starts at a segment, so a follower that moves gets up to this much again. A larger entry has its own. */
 const SEGMENT_BYTES = 256 << 10
 
 export interface Segment {

@@ -90,7 +90,12 @@ export class FollowerStream {
     }
     const bytes = this.#segment.bytes.subarray(this.#at, this.#segment.length)
     this.#at = this.#segment.length
-    return { type: 'entries', freshMs: this.#isAtEnd && freshMs !== null ? this.#confirm(freshMs) : null, timeMs, bytes }
+    return {
+      type: 'entries',
+      freshMs: this.#isAtEnd && freshMs !== null ? this.#confirm(freshMs) : null,
+      timeMs,
+      bytes,
+    }
   }
 
   /**

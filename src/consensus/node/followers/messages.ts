@@ -185,7 +185,13 @@ export function readEntry(from: Uint8Array, at: number): Entry {
   const end = start + readU32(from, at + 14)
   const [kind = 0, row = 0] = [from[at], from[at + 1]]
   if (end > from.length || kind > EntryKind.epoch) throw malformed()
-  return { kind, row, slot: readU64(from, at + 2), change: readU32(from, at + 10) | 0, bytes: from.subarray(start, end) }
+  return {
+    kind,
+    row,
+    slot: readU64(from, at + 2),
+    change: readU32(from, at + 10) | 0,
+    bytes: from.subarray(start, end),
+  }
 }
 
 export function epochEntry(info: EpochInfo): Entry {
@@ -233,7 +239,9 @@ function writeText(text: string): void {
 /** Names are shown to operators, so all but printable ASCII is replaced. */
 function readText(from: ChunkReader): string {
   const bytes = from.view(within(from.u32(), 0, MAX_NAME_BYTES))
-  return Buffer.from(bytes).toString('latin1').replace(/[^ -~]/g, '?')
+  return Buffer.from(bytes)
+    .toString('latin1')
+    .replace(/[^ -~]/g, '?')
 }
 
 function writeVersion({ format, machine }: ClusterVersion): void {

@@ -7,7 +7,14 @@ import type { Member } from './member.ts'
 /** The metrics of a member in its epoch. Responses to clients are counted separately, across epochs. */
 export type MemberMetrics = Omit<
   Metrics,
-  'done' | 'refused' | 'unknown' | 'responseMs' | 'rollovers' | 'certificateExpiresAtMs' | keyof BudgetMetrics | `follower${string}`
+  | 'done'
+  | 'refused'
+  | 'unknown'
+  | 'responseMs'
+  | 'rollovers'
+  | 'certificateExpiresAtMs'
+  | keyof BudgetMetrics
+  | `follower${string}`
 >
 
 export function metricsOf(member: Member): MemberMetrics {

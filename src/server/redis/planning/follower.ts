@@ -1,5 +1,8 @@
 /** What the Redis port of a follower serves. A command that is not named here is refused, so a new one is too. */
-import type { FollowerPort, Requests } from '../../../consensus/node/base/requests.ts'
+import { encodeGroup } from '../../../consensus/execution/groups.ts'
+import type { FollowerPort, Requester, Requests, Respond } from '../../../consensus/node/base/requests.ts'
+import { scanCommand } from '../../../store/encoding/queries.ts'
+import type { Principal } from '../../auth/accounts.ts'
 import { RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
 import type { RedisCommand } from './call.ts'
@@ -8,7 +11,7 @@ import type { RedisCommand } from './call.ts'
 const LOCAL = new Set(
   [
     'auth hello ping echo quit reset select readonly readwrite multi exec discard unwatch unsubscribe punsubscribe',
-    'info role command slowlog config|get config|resetstat acl|whoami',
+    'info role cluster command slowlog config|get config|resetstat acl|whoami',
     'client|id client|info client|getname client|setname client|setinfo client|no-evict',
   ].flatMap((names) => names.split(' ')),
 )
@@ -40,9 +43,30 @@ export function checkOnFollower({ name, flags, data }: RedisCommand, args: Args,
   throw refusal(mayWrite ? 'READONLY' : 'ERR', `'${name}'`)
 }
 
+/**
+ * Runs a query whose results cover keys that the client may not read, so that no member would accept it under its
+ * login. A query of its own keys makes the local state current instead.
+ */
+export function readFiltered(
+  replica: Requests,
+  principal: Principal,
+  group: Uint8Array,
+  respond: Respond,
+  requester: Requester,
+): void {
+  const own = encodeGroup([scanCommand(0, 1, principal.roles.grants[0]?.prefix ?? '')])
+  const onResponse: Respond = (response) =>
+    response.outcome === 'done' ? replica.read(group, 'local', respond, '', requester) : respond(response)
+  principal.read(own, 'linearizable', onResponse, '', requester)
+}
+
 /** The client port of the member that a follower follows, for `ROLE` and `INFO`. */
 export function sourceOf({ follower, notReady }: Requests): { host: string; port: number; isUp: boolean } {
   const url = URL.parse(follower?.source ?? '')
   if (url === null) return { host: '?', port: 0, isUp: false }
-  return { host: url.hostname, port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)), isUp: notReady === null }
+  return {
+    host: url.hostname,
+    port: Number(url.port || (url.protocol === 'https:' ? 443 : 80)),
+    isUp: notReady === null,
+  }
 }

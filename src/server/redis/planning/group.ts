@@ -31,6 +31,7 @@ import type { PutBacks } from '../blocking/put-backs.ts'
 import { discarded, failed, INTERRUPTED, missing, NO_TIME, notDone, OUT_OF_MEMORY, RedisError } from '../resp/errors.ts'
 import { COPIES, COST_BYTES } from '../resp/parser.ts'
 import type { CallRecorder } from './call-recorder.ts'
+import { readFiltered } from './follower.ts'
 import { asOne, cachingBytes, type Plan, refused, replyOf } from './plan.ts'
 
 /** A group is closed at this many commands or bytes; later commands go into the next group. */
@@ -222,6 +223,8 @@ export class PlanGroup {
     const isFiltered = this.plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.principal as Principal)
     if (this.isLocal) asked.read(group, 'local', respond, '', requester)
+    else if (isFiltered && replica.follower)
+      readFiltered(replica, this.principal as Principal, group, respond, requester)
     // The reads of one plan have no order, so a concurrent write of one key does not send the others to the log.
     else if (this.#isDivided && this.plans.length === 1) asked.read(group, 'linearizable', respond, '', requester)
     else if (this.#reads) {

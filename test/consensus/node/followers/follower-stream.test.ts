@@ -5,6 +5,7 @@ import { realClock } from '../../../../src/consensus/node/base/clock.ts'
 import { FollowerLog } from '../../../../src/consensus/node/followers/follower-log.ts'
 import { FollowerStream } from '../../../../src/consensus/node/followers/follower-stream.ts'
 import { decodePiece, EntryKind, MAX_CREDITS } from '../../../../src/consensus/node/followers/messages.ts'
+import { throws } from '../../../support/throws.ts'
 
 const test = suite('the stream of a follower')
 
@@ -27,7 +28,11 @@ function setUp() {
     },
     credit(sentMs: number, arrivedMs: number) {
       const freshOf = (results: Uint8Array) => (decodePiece(results) as { freshMs: number | null }).freshMs
-      stream.addCredit((response) => response.outcome === 'done' && sent.push(freshOf(response.results)), sentMs, arrivedMs)
+      stream.addCredit(
+        (response) => response.outcome === 'done' && sent.push(freshOf(response.results)),
+        sentMs,
+        arrivedMs,
+      )
     },
   }
 }
@@ -53,13 +58,13 @@ test('only the piece that reaches the end of the log says anything about the age
 test('a follower that does not read gets nothing, is limited in its requests, and is evicted', () => {
   const { log, account, stream, credit, sent, append } = setUp()
   for (let i = 0; i < MAX_CREDITS; i++) credit(i, i)
-  assert.throws(() => credit(0, 0), /too many requests/)
+  throws(() => credit(0, 0), /too many requests/)
   account.take(1 << 20)
   append(100)
   assert.is(stream.send({ freshMs: 0, timeMs: null }, true), 0)
   for (let i = 0; i < 20; i++) append(200_000)
   assert.ok(log.bytes <= 2 << 20)
-  assert.throws(() => stream.send({ freshMs: 0, timeMs: null }, true), /lacks what the follower needs/)
+  throws(() => stream.send({ freshMs: 0, timeMs: null }, true), /lacks what the follower needs/)
   assert.equal(sent, [])
 })
 

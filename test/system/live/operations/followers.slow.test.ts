@@ -42,7 +42,10 @@ test('a follower loads a large state under writes, and outlives its source witho
     const { source } = await following()
     const killed = cluster.ids.find((id) => cluster.url(id) === source) as number
     await cluster.stop(killed, 'SIGKILL')
-    assert.equal(await Promise.all(increments), [...increments.keys()].map((at) => at + 1))
+    assert.equal(
+      await Promise.all(increments),
+      [...increments.keys()].map((at) => at + 1),
+    )
     const before = count
     await until('it is current', async () => Number(await near.get('n', { consistency: 'stale' })) > before + 10)
     isWriting = false

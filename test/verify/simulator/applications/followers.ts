@@ -1,9 +1,9 @@
+import { Watch } from '../../../../src/consensus/execution/watch.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { Security } from '../../../../src/consensus/node/base/security.ts'
 import type { FollowSettings } from '../../../../src/consensus/node/followers/options.ts'
 import { askReplica, LocalCalls, localEntry } from '../../../../src/consensus/node/local-calls.ts'
 import { resolveOptions } from '../../../../src/consensus/node/options.ts'
-import { Watch } from '../../../../src/consensus/execution/watch.ts'
 import { CommandError } from '../../../../src/core/base/errors.ts'
 import { Follower } from '../../../../src/follower/follower.ts'
 import * as calls from '../../../../src/store/encoding/calls.ts'
@@ -47,7 +47,9 @@ class FollowerRun {
     urls.push(...urls.splice(0, random.below(urls.length)))
     const cluster = world.replicas.find(({ run }) => run !== null)?.run?.runner.node.identity.cluster as string
     const machine = world.workload.machine()
-    const options = resolveOptions({ follow: urls, tls: false, machine, cluster, requestTimeoutMs })
+    const resolved = resolveOptions({ follow: urls, tls: false, machine, cluster, requestTimeoutMs })
+    // Followers run the newer of two binaries.
+    const options = { ...resolved, known: { ...resolved.known, machine: 1 } }
     const runtime = runtimeOf(process, random)
     const client = {
       ...runtime,
@@ -188,7 +190,7 @@ export class Followers implements Scenario {
       const { follower, host } = run
       const hashes = () => world.members.map(({ run }) => run?.runner.stateHash)
       const isEqual = () => follower.notReady === null && hashes().includes(follower.status().stateHash)
-      for (const endMs = world.time.now + CATCH_UP_MS; !isEqual() || (run.watched ?? 0) < value; ) {
+      for (const endMs = world.time.now + CATCH_UP_MS; !isEqual() || (run.watched ?? 0) < value;) {
         const state = `${follower.notReady?.text}, ${follower.status().stateHash}, watched ${run.watched} of ${value}`
         if (world.time.now > endMs) throw new Violation('Followers', `${host.name} differs: ${state}; ${hashes()}`)
         await inspector.sleep(100)

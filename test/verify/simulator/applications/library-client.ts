@@ -13,8 +13,8 @@ import { EpaxosError, ErrorCode } from '../../../../src/core/base/errors.ts'
 import { urlOf } from '../../../support/clusters/members.ts'
 import type { JsonStore } from '../workloads/workload-json.ts'
 import type { Host } from './host.ts'
-import { openSocket } from './socket.ts'
 import { runtimeOf } from './runtime.ts'
+import { openSocket } from './socket.ts'
 import { streamCounter } from './stream-events.ts'
 
 /** The shipped client library on a simulated host, with a tap on its sockets. */

@@ -15,7 +15,8 @@ const REENTERED = 'invalid stale read: must not be called by a state machine or 
 
 type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'mayLag'>
 
-interface StaleReadsOptions extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'notReady'> {
+interface StaleReadsOptions
+  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'notReady'> {
   /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
   readonly budget: Budget
   /** See `Expiries.diverts`. */
