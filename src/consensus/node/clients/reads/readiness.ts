@@ -57,8 +57,8 @@ export class Freshness implements TurnPart {
    * check. Time during which the whole machine is suspended is not counted.
    */
   ageMs(nowMs: number): number | null {
-    const freshMs = this.freshMs()
-    return freshMs === null ? null : nowMs - freshMs
+    this.#asked = true
+    return this.#freshMs === null ? null : nowMs - this.#freshMs
   }
 
   /** The time from which {@link ageMs} counts. Either call makes the checks frequent. */
