@@ -155,8 +155,7 @@ async function cost(cluster: LiveCluster): Promise<void> {
 try {
   const via = async (from: number, to: number, port: number) =>
     (await proxyTo(port, ROUND_TRIPS_MS[from]?.[to] as number)).port
-  // The members advertise no URL, so that followers use only the links that they are given.
-  const flags = [...FLAGS, '--drain-timeout-ms', '0', '--advertise', ' ']
+  const flags = [...FLAGS, '--drain-timeout-ms', '0']
   await LiveCluster.use({ via, flags }, acrossRegions)
   await LiveCluster.use({ flags }, cost)
 } finally {

@@ -57,9 +57,15 @@ export class MemberLinks {
     this.#urls = new ReplicaUrls(options.follow.urls)
   }
 
-  /** The links whose members have accepted a report: those of the given URLs first, in their order. */
+  /**
+   * The links whose members have accepted a report: those of the given URLs first, in their order. A URL that has
+   * neither worked nor failed yet hides the later ones, so that the preferred member need not respond first.
+   */
   get usable(): Connection[] {
-    const links = this.#urls.all.flatMap((url) => this.#links.get(url) ?? [])
+    const isTried = (url: string) => this.problems.has(url) || this.roundTripMs.has(this.#links.get(url) as Connection)
+    const { all } = this.#urls
+    const untried = all.findIndex((url) => !isTried(url))
+    const links = all.slice(0, untried < 0 ? all.length : untried).flatMap((url) => this.#links.get(url) ?? [])
     return links.filter((link) => !link.closed && this.roundTripMs.has(link))
   }
 
