@@ -167,6 +167,8 @@ export class Relay {
   #onResponse(request: Forwarded, response: ConnectionResponse): void {
     if (!this.#requests.has(request)) return
     if (response.outcome !== 'done') return this.#end(request, response)
+    if (this.#bytes > 2 * MAX_BYTES)
+      return this.#giveUp(request, new EpaxosError(ErrorCode.busy, 'too many results wait for this follower'))
     const { links, arm } = this.#options
     request.done = { results: Uint8Array.from(response.results), ...readToken(response.token, links.clusterId ?? '') }
     request.bytes += response.results.length

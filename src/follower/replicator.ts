@@ -15,7 +15,7 @@ import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { ask, type MemberLinks } from './member-links.ts'
 import { FollowerState, type ReceivedCheckpoint, type StateOptions } from './state.ts'
 
-/** Credits are renewed at this interval, or once half are used. Each renewal lets the age start anew. */
+/** Credits are renewed at this interval, or once half are used. The age counts from a renewal. */
 const RENEW_MS = 100
 
 /** How long a follower waits after no member has opened a stream. */

@@ -269,7 +269,7 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
       const member = follow.indexOf(url)
       return this.#reaches(id, member) ? this.#host(member).replica : null
     }
-    await this.#host(id).start({ ...options, follow, ordered: false, onFailure }, reach)
+    await this.#host(id).start({ ...options, follow, onFailure }, reach)
   }
 
   #reaches(from: number, to: number): boolean {

@@ -31,6 +31,18 @@ test('finds the best three and the best five regions of a cloud by itself, as JS
   }
 })
 
+test('a follower has a lag of one way, and changes no other latency', async () => {
+  const planWith = async (...flags: string[]) => {
+    const { stdout } = await runCli(['plan', 'aws', '--sites', 'us-east-1,us-east-2,eu-west-1', '--json', ...flags])
+    return (JSON.parse(stdout) as PlanResult).plans[0]
+  }
+  const [alone, followed] = await Promise.all([planWith(), planWith('--followers', 'ap-southeast-2')])
+  assert.equal(followed?.medians, alone?.medians)
+  const { source = '', lagMs = 0, writeMs = 0 } = followed?.followers[0] ?? {}
+  assert.match(source, 'us-east')
+  assert.ok(lagMs > 90 && lagMs < 115 && writeMs > 2 * lagMs, `${lagMs} ${writeMs}`)
+})
+
 test('judges given sites of an own table, as text', () =>
   withFolder(async (cwd) => {
     const roundTripMs = [

@@ -36,6 +36,11 @@ counter epaxos_executed_commands_total
 counter epaxos_executed_cycles_total
 counter epaxos_executed_instances_total
 counter epaxos_false_suspicions_total
+counter epaxos_follower_forwarded_total
+counter epaxos_follower_loads_total
+counter epaxos_follower_streams_total
+counter epaxos_followers_checkpoints_total
+counter epaxos_followers_sent_bytes_total
 counter epaxos_forwarded_commands_total
 counter epaxos_forwarding_fallbacks_total
 counter epaxos_halted_groups_total reason
@@ -78,6 +83,10 @@ gauge epaxos_disk_full
 gauge epaxos_disk_nearly_full
 gauge epaxos_epoch
 gauge epaxos_executed_slot row
+gauge epaxos_follower_age_seconds
+gauge epaxos_followers
+gauge epaxos_followers_log_bytes
+gauge epaxos_followers_max_age_seconds
 gauge epaxos_full_forwarding
 gauge epaxos_inflight_instances
 gauge epaxos_info cluster durability engine format id journal server version
@@ -220,8 +229,8 @@ test('the status keeps its fields', async () => {
   assert.equal(Object.keys(counts).sort(), 'commands,cycles,deferred,dropped,fast,noop,recovered,slow'.split(','))
   assert.equal(Object.keys(sessions).sort(), ['bytes', 'open', 'requests'])
   const names =
-    'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,format,' +
-    'fullForwarding,id,journal,journalBytes,journalFileBytes,journalWriteMs,memory,' +
+    'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,followers,following,' +
+    'format,fullForwarding,id,journal,journalBytes,journalFileBytes,journalWriteMs,memory,' +
     'oldestUncommittedMs,ready,reason,replayMs,replicas,' +
     'rollovers,roundTripMs,secrets,server,shards,stateHash,time,version,warnings'
   assert.equal(Object.keys(others).sort(), names.split(','))

@@ -180,6 +180,18 @@ requiring(test, 'helm')('each release of docs/shards.md owns the slots at the ad
   assert.equal(addresses, services.map(addressOf))
 })
 
+requiring(test, 'helm')('followers get neither the secret nor the key of the members, nor their labels', () => {
+  const followers = 'replicas=2,followers.replicas=4,followers.secretName=f'
+  throws(() => helm('template', 'replicas=2,followers.replicas=4'), /followers.secretName is missing/)
+  throws(() => helm('template', followers), /followers.tlsSecretName is missing/)
+  const text = helm('template', `${followers},followers.tlsSecretName=ft`)
+  const [follower, member] = [JSON.stringify(templateOf(text, 'Deployment')), JSON.stringify(templateOf(text))]
+  assert.equal(follower.match(/"secretName":"\w+"/g), ['"secretName":"f"', '"secretName":"ft"'])
+  assert.match(follower, /"EPAXOS_FOLLOW","value":"https:[^,]+-0\.[^,]+:7000,https:[^,]+-1\.[^,]+:7000"/)
+  assert.not.match(follower, /EPAXOS_SECRET|EPAXOS_DATA|name":"epaxos"/)
+  for (const pod of [follower, member]) assert.match(pod, 'EPAXOS_FOLLOWER_SECRET_FILE')
+})
+
 requiring(test, 'helm')('with IPv6, both Services and all ports use it', () => {
   const text = helm('template', 'replicas=3,ipFamily=IPv6')
   for (const service of objectsOf(text, 'Service')) assert.equal(at(service, 'spec', 'ipFamilies'), ['IPv6'])

@@ -16,7 +16,7 @@ export interface Segment {
 
 /**
  * The instances that have executed on this member, in its order, as one stream of entries that all followers share.
- * Beyond its size limit the oldest are evicted, whoever still needs them.
+ * Beyond its size limit the oldest are evicted, even if a follower still needs them.
  */
 export class FollowerLog {
   /** The segment that is being filled; null while no log is kept. */

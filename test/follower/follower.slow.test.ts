@@ -91,14 +91,30 @@ test('is not ready while it is cut off, and reloads if the logs have moved on', 
   await assertEqual(cluster)
 })
 
-test('followers share a checkpoint, and a cluster without them keeps no log', async () => {
+test('followers share a checkpoint, and a member keeps a log only for ten minutes after the last one', async () => {
   await using cluster = await testCluster({ machine, followers: 3 })
   await cluster.restart(FOLLOWER)
   const taken = cluster.replicas.map((replica) => replica.metrics().followersCheckpoints)
   assert.ok(taken.every((count) => count <= 1) && taken.includes(1), `${taken}`)
-  await using plain = await testCluster({ machine })
-  await plain.replica(0).put('a', '1')
-  assert.is(plain.replica(0).metrics().followersLogBytes, 0)
+  await using single = await testCluster({ machine, replicas: 1, followers: 1 })
+  const logBytes = () => single.replica(0).metrics().followersLogBytes
+  await single.crash(1)
+  await single.advance(590_000)
+  assert.ok(logBytes() > 0)
+  await single.advance(20_000)
+  await single.replica(0).put('a', '1')
+  assert.equal([logBytes(), single.replica(0).status().followers], [0, []])
+})
+
+test('a member refuses another checkpoint within 10 s, even if its log has moved on', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1, followers: 1 })
+  const sinceMs = cluster.now
+  await cluster.crash(1)
+  for (let i = 0; i < 36; i++) await cluster.replica(0).put('k', new Uint8Array(1 << 20).fill(i))
+  assert.ok(cluster.now - sinceMs < 5000)
+  await cluster.restart(1)
+  assert.ok(cluster.now - sinceMs > 9000)
+  assert.is(cluster.replica(0).metrics().followersCheckpoints, 2)
 })
 
 /** Has only the required methods, and depends on the order of its commands. */
