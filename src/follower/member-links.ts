@@ -120,11 +120,12 @@ export class MemberLinks {
     this.areMembersOpen = secret === undefined
     this.#links.set(url, link)
     link.onUrls = () => {
-      if (link.leaving) return link.close()
       this.#urls.learn(link.clientUrls, url, link.epoch)
       if (link.clientUrls.join() !== this.clientUrls.join() && link.epoch >= this.#epoch)
         this.clientUrls = link.clientUrls
       this.#epoch = Math.max(this.#epoch, link.epoch)
+      // A removed member may be the only one that can name its successors.
+      if (link.leaving) link.close()
     }
     link.onUrls()
     return link

@@ -38,6 +38,7 @@ class FollowerRun {
   /** The highest value that a read here has returned, and the last one that its watch has. */
   shown = 0
   watched: number | null = null
+  readonly #urls: readonly string[]
   #isClosed = false
 
   constructor(host: Host) {
@@ -63,6 +64,7 @@ class FollowerRun {
     const replica = new Follower(parts, fail)
     const hasEnded = () => this.#isClosed
     this.host = host
+    this.#urls = urls
     this.follower = replica
     const entry = localEntry(replica, null)
     this.calls = new LocalCalls({ replica, entry, clock: process, requestTimeoutMs, isOrdered: false, hasEnded })
@@ -89,6 +91,12 @@ class FollowerRun {
       this.watched = value
       world.counters.add('changes watched on a follower')
     }
+  }
+
+  /** False if all members that it was given or has heard of were replaced. */
+  get knowsMember(): boolean {
+    const known = [...this.#urls, ...this.follower.clientUrls]
+    return this.host.world.members.some(({ address }) => known.includes(urlOf(address)))
   }
 
   async close(): Promise<void> {
@@ -186,6 +194,12 @@ export class Followers implements Scenario {
     const world = this.#world
     const value = Number((await inspector.retryUntilDone(['GET', KEY]))[0])
     this.#counter.check(value)
+    for (const [at, run] of this.#runs.entries()) {
+      if (run === undefined || run.knowsMember) continue
+      world.counters.add('followers restarted with the URLs of new members')
+      await run.close()
+      this.#start(at)
+    }
     for (const run of this.#runs.filter(Boolean)) {
       const { follower, host } = run
       const hashes = () => world.members.map(({ run }) => run?.runner.stateHash)
