@@ -3,7 +3,7 @@ import { shown } from '../../consensus/base/input.ts'
 import { formatAddress, isAnyHost, isLoopback } from '../../consensus/node/base/addresses.ts'
 import type { Requests } from '../../consensus/node/base/requests.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import type { Accounts, Principal } from '../auth/accounts.ts'
+import { type Accounts, isNeverOpen, type Principal } from '../auth/accounts.ts'
 import type { HttpReply } from './reply.ts'
 import type { Head } from './request.ts'
 
@@ -20,6 +20,7 @@ export class Access {
   readonly #host: string
   readonly #scheme: string
   readonly #accounts: Accounts
+  readonly #replica: Requests
   /** The paths that need no authentication. */
   readonly openPaths: readonly string[]
 
@@ -35,6 +36,7 @@ export class Access {
     this.#host = host
     this.#scheme = replica.security.tls === null ? 'http' : 'https'
     this.#accounts = accounts
+    this.#replica = replica
     if (replica.clientUrl !== '') this.#allow(replica.clientUrl.replace(/^ws/, 'http'))
     for (const origin of origins) this.#allow(origin)
   }
@@ -56,7 +58,7 @@ export class Access {
     if (origin !== '' && !this.#origins.has(origin.toLowerCase())) {
       throw new EpaxosError(ErrorCode.forbidden, 'origin not allowed: it must be listed in --allowed-origins')
     }
-    if (origin !== '' || this.#accounts.secrets !== null || host === '') return
+    if (origin !== '' || this.#accounts.secrets !== null || host === '' || isNeverOpen(this.#replica)) return
     const name = host.toLowerCase().replace(/:\d*$/, '')
     if (isIP(name.replace(/^\[|\]$/g, '')) === 0 && !this.#hosts.has(name)) {
       throw new EpaxosError(
@@ -85,6 +87,8 @@ export class Access {
     if (name !== undefined && password !== undefined) {
       return accounts.known(name, password, address) ?? accounts.login(name, password, address)
     }
+    const loading = this.#replica.follower?.notReadable
+    if (loading) throw new EpaxosError(ErrorCode.notReady, loading.text)
     const why = 'missing or invalid credentials: send Authorization: Bearer SECRET, or Bearer USER:PASSWORD'
     throw new EpaxosError(ErrorCode.unauthorized, why)
   }

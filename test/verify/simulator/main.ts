@@ -18,7 +18,7 @@
  *
  * `--only` keeps the seeds that draw two binaries (`upgrades`), clients of `collections`, any `applications`, those on
  * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, tiny `shares`, `regions`, a
- * `demanding` machine, or `long` keys and strings.
+ * `demanding` machine, `long` keys and strings, or `followers`.
  */
 import { parseArgs } from 'node:util'
 import { ENDS } from '../../core/protocol/explore/steps.ts'
@@ -72,6 +72,7 @@ const ENGINES: Readonly<Record<string, readonly EngineMaker[]>> = {
 /** `--only` takes one of these, or several with commas between them. */
 const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   messages: ({ applications }) => applications?.scenarios.includes('messages') === true,
+  followers: ({ applications }) => applications?.scenarios.includes('followers') === true,
   upgrades: ({ upgrades }) => upgrades !== undefined,
   collections: ({ strings }) => strings !== undefined,
   long: ({ strings }) => strings?.longKeyBytes !== undefined,

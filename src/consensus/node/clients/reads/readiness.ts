@@ -61,6 +61,12 @@ export class Freshness implements TurnPart {
     return this.#freshMs === null ? null : nowMs - this.#freshMs
   }
 
+  /** The time from which {@link ageMs} counts. Either call makes the checks frequent. */
+  freshMs(): number | null {
+    this.#asked = true
+    return this.#freshMs
+  }
+
   /** Unless the age is being requested, a check waits for something else to wake the replica, such as a heartbeat. */
   get dueMs(): number | undefined {
     return this.#asked ? this.#begunMs + ASKED_MS : undefined
