@@ -216,9 +216,9 @@ test('the client explains why a replica without upper bounds has refused a page'
   const db = await connect(url())
   const { queries } = requestsOf(replicas.replica(0)).machine as KeyValueMachine
   const prepare = queries.prepare.bind(queries)
-  // Release 0.6.0 knows two flags, and refuses the others as this one refuses a fifth.
+  // Release 0.6.0 knows two flags, and refuses the others as this one refuses an unknown one.
   queries.prepare = (bytes, start, end) =>
-    prepare((bytes[start + 1] as number) > 3 ? bytes.with(start + 1, 16) : bytes, start, end)
+    prepare((bytes[start + 1] as number) > 3 ? bytes.with(start + 1, 128) : bytes, start, end)
   try {
     await Promise.all([
       rejects(db.keys({ reverse: true }), ['bad_command', /too old for the options before and reverse/]),

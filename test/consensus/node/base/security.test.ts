@@ -83,7 +83,7 @@ test('invalid new files are a warning until they are valid', async () => {
     let early = own
     // biome-ignore lint/complexity/useDateNow: OpenSSL reads the real time, and in the fast tier `Date.now()` lags.
     const realMs = () => Number(new Date())
-    const isValid = () => realMs() >= Date.parse(new X509Certificate(early.cert).validFrom)
+    const isValid = (lagMs = 0) => realMs() - lagMs >= Date.parse(new X509Certificate(early.cert).validFrom)
     // It must be loaded before it becomes valid, so a slow machine needs a longer lead.
     for (let leadMs = 2000; isValid(); leadMs *= 2) {
       early = await ca.sign(['a'], { notBefore: new Date(realMs() + leadMs) })
@@ -94,7 +94,8 @@ test('invalid new files are a warning until they are valid', async () => {
       security.warnings.join(),
       /^failed to load the new certificate; still using the old one: .*not valid yet$/,
     )
-    await until(isValid, 'its time')
+    // OpenSSL reads the kernel's coarse clock, which is up to a tick behind.
+    await until(() => isValid(50), 'its time')
     await security.refresh()
     assert.equal(security.warnings, [])
     const { cert: shown } = tls.options as { cert: string }
