@@ -125,9 +125,15 @@ export class FollowerRequests {
       else this.#reads.query(group, upTo ?? 'stale', respond, requester)
     } else if (upTo !== null) {
       if (!this.#reads.submit(group, clock.now(), upTo, respond, false, requester)) throw notOneKey()
-    } else if (mode === 'stale' || (mode === 'local' && !this.#expiries.mayBeDue(group)))
+    } else if (mode === 'stale' || (mode === 'local' && !this.#mayBeDue(group)))
       this.#staleReads.submit(group, respond, requester, mode === 'stale')
     else this.#forward(group, mode, respond, requester)
+  }
+
+  /** The time comes with the stream, so it may be as old as the state. */
+  #mayBeDue(group: Uint8Array): boolean {
+    const ageMs = this.#options.clock.now() - (this.#state.freshMs as number)
+    return this.#expiries.mayBeDue(group, undefined, Math.ceil(ageMs))
   }
 
   #forward(group: Uint8Array, mode: ReadMode, respond: Respond, { login, stream, onlyReads }: Requester): void {

@@ -280,6 +280,12 @@ export class Follower implements Service, FollowerPort {
     return this.#relay.verdictOn(secret)
   }
 
+  async catchUp(): Promise<void> {
+    const sinceMs = this.#clock.now()
+    while (this.notReady === null && (this.#replicator.state?.freshMs as number) < sinceMs)
+      await pause(this.#clock, POLL_MS)
+  }
+
   refusal(what: string): EpaxosError {
     const member = this.clientUrls.find((url) => url !== '') ?? this.source ?? this.#parts.follow.urls[0]
     return new EpaxosError(ErrorCode.readOnly, `a follower does not serve ${what}: use a member, such as ${member}`)

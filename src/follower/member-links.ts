@@ -137,7 +137,7 @@ export class MemberLinks {
     if (code === ErrorCode.unauthorized) this.areMembersOpen = false
     this.#urls.tried(url, code === ErrorCode.foreignCluster)
     const hints: Partial<Record<ErrorCode, string>> = {
-      unauthorized: 'it refuses this follower: both need the same follower secret',
+      unauthorized: 'it refuses this follower: both need the same follower secret, and a release with followers',
       malformed: `it does not support followers; upgrade it (${message})`,
     }
     this.problems.set(url, hints[code] ?? message)

@@ -116,7 +116,6 @@ export class Relay {
     if (url === undefined) throw new EpaxosError(ErrorCode.notReady, 'this follower is moving to another member')
     const known = this.#channels.get(login.id)
     if (known !== undefined && known.url === url && known.link?.closed !== true) return known
-    known?.link?.closeWhenIdle()
     const channel: Channel = { url, link: null, refusal: null, usedMs: clock.now(), unsent: new Map() }
     this.#channels.set(login.id, channel)
     const { id, keys, ...credentials } = login
@@ -127,6 +126,8 @@ export class Relay {
         (error) => this.#onRefusal(id, channel, error),
       )
       .catch(failed)
+    // A paused member withdraws only the writes of closed connections. Their clients are about to retry elsewhere.
+    known?.link?.close()
     return channel
   }
 

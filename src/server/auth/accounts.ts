@@ -333,6 +333,8 @@ export class Accounts {
    * A read in flight may have missed such a change, so callers share the next one.
    */
   #readUsers(): Promise<unknown> {
+    // A follower has no login with which to forward the read.
+    if (this.#replica.follower !== undefined) return this.#replica.follower.catchUp()
     this.#nextRead ??= this.#lastRead.then(() => {
       const group = encodeGroup([statCommand(USERS_KEY, { time: false })])
       this.#nextRead = null

@@ -138,6 +138,8 @@ export interface FollowerPort {
   readonly ownLogin: Login
   /** Whether the members accept one of `Security.secrets`; undefined until one has been asked. */
   verdictOn(secret: Uint8Array): boolean | undefined
+  /** Resolves when the state has every write that was acknowledged before the call, or the follower is not ready. */
+  catchUp(): Promise<void>
   /** The error, with code `read_only`, for what only members serve. It names one. */
   refusal(what: string): EpaxosError
 }

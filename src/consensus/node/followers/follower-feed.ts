@@ -27,8 +27,14 @@ import { SharedCheckpoint } from './shared-checkpoint.ts'
 /** The size limit of the log: about 290,000 writes of 100 bytes. It takes at most an eighth of the memory budget. */
 const MAX_LOG_BYTES = 32 << 20
 
-/** The log is kept for this long after the last request of a follower, which may come back. */
+/** A follower is listed for this long after its last report, and the log is kept, because it may come back. */
 const KEEP_MS = 600_000
+
+/**
+ * A follower that has not reported for this long loses its stream, and its place if another needs it. After a partition
+ * or a power loss, its connection may never close here.
+ */
+const SILENT_MS = 30_000
 
 /** The most followers that may be connected to a member. */
 export const MAX_FOLLOWERS = 64
@@ -44,6 +50,8 @@ const NOT_READY_BEATS = 10
 const UNUSED_MS = 30_000
 
 const NOTHING = new Uint8Array(0)
+
+const ENDED = new EpaxosError(ErrorCode.notReady, 'the stream of this follower has ended')
 
 /** The parts of a member that the feed uses in one epoch. */
 export interface FeedingMember {
@@ -71,6 +79,10 @@ interface Follower {
   report: FollowerReport
   reportedMs: number
   stream: FollowerStream | null
+}
+
+function isSilent({ reportedMs }: Follower, nowMs: number): boolean {
+  return nowMs - reportedMs > SILENT_MS
 }
 
 export type FeedMetrics = Pick<Metrics, Extract<keyof Metrics, `followers${string}`>>
@@ -138,7 +150,7 @@ export class FollowerFeed {
         return respond({ outcome: 'done', results: NOTHING })
       }
       if (request.type === 'open') return respond({ outcome: 'done', results: this.#open(account, request.from) })
-      if (!follower?.stream) throw new EpaxosError(ErrorCode.notReady, 'the stream of this follower has ended')
+      if (!follower?.stream) throw ENDED
       follower.stream.addCredit(respond, request.sentMs, nowMs)
       if (!follower.stream.isIdle) this.#sendSoon()
     } catch (error) {
@@ -152,8 +164,12 @@ export class FollowerFeed {
     if (known === undefined && node.notReady !== null) throw new EpaxosError(ErrorCode.notReady, node.notReady.text)
     if (this.#member.checkpointer === null)
       throw new EpaxosError(ErrorCode.configuration, 'a cluster with durability memory cannot have followers')
-    if (known === undefined && this.#followers.size >= MAX_FOLLOWERS)
-      throw new EpaxosError(ErrorCode.busy, `too many followers: the limit is ${MAX_FOLLOWERS}`)
+    if (known === undefined && this.#followers.size >= MAX_FOLLOWERS) {
+      const [silent] = this.#followers.entries().find(([, other]) => isSilent(other, reportedMs)) ?? []
+      if (silent === undefined)
+        throw new EpaxosError(ErrorCode.busy, `too many followers: the limit is ${MAX_FOLLOWERS}`)
+      this.#forget(silent)
+    }
     this.#followers.set(account, Object.assign(known ?? { stream: null }, { report, reportedMs }))
     if (report.isWatched && node.notReady === null) this.#member.watches.keep()
     const maxBytes = Math.min(MAX_LOG_BYTES, (memoryBudget.limitBytes - memoryBudget.maxReplyBytes) / 8)
@@ -207,9 +223,9 @@ export class FollowerFeed {
     this.#notReadyBeats = notReady === null ? 0 : this.#notReadyBeats + 1
     const isUnfit = notReady !== null && (this.#notReadyBeats > NOT_READY_BEATS || notReady.kind === 'outvoted')
     for (const [account, follower] of this.#followers) {
-      if (account.isClosed) this.#followers.delete(account)
-      if (account.isClosed || isUnfit)
-        this.#endStream(follower, new EpaxosError(ErrorCode.notReady, `${notReady?.text}`))
+      if (account.isClosed || this.#isGone(follower, nowMs)) this.#forget(account)
+      else if (isSilent(follower, nowMs)) this.#endStream(follower, ENDED)
+      else if (isUnfit) this.#endStream(follower, new EpaxosError(ErrorCode.notReady, notReady.text))
     }
     const checkpoint = this.#checkpoint
     if (checkpoint !== null && this.#isLoading) checkpoint.usedMs = nowMs
@@ -220,6 +236,18 @@ export class FollowerFeed {
       // The next freshness check starts in a turn.
       if (notReady === null) this.#member.arm()
     } else if (isUnfit) this.#options.flush()
+  }
+
+  /** Whether it has been silent for long, or has reconnected: another of its name has reported since. */
+  #isGone(follower: Follower, nowMs: number): boolean {
+    if (!isSilent(follower, nowMs)) return false
+    const isSuccessor = (other: Follower) => other.report.name === follower.report.name && !isSilent(other, nowMs)
+    return nowMs - follower.reportedMs > KEEP_MS || this.#followers.values().some(isSuccessor)
+  }
+
+  #forget(account: Account): void {
+    this.#endStream(this.#followers.get(account) as Follower, ENDED)
+    this.#followers.delete(account)
   }
 
   #sendSoon(): void {

@@ -8,7 +8,7 @@ import type { EpochInfo, Piece } from './messages.ts'
 
 /** After a checkpoint for followers, a member takes no other for this many times as long, and at least the minimum. */
 const REST_FACTOR = 9
-export const MIN_REST_MS = 10_000
+const MIN_REST_MS = 10_000
 
 /** The other sections are specific to a member. */
 const SECTIONS = [...MACHINE_SECTIONS, 'sessions']

@@ -265,10 +265,12 @@ export class Expiries implements TurnPart {
    * Whether others may have expired a key of the group. {@link before} misses that while no majority is heard.
    *
    * @param assumedMs stands in for the agreed time while that is unknown
+   * @param lagMs how far the time may be behind that of the others
    */
-  mayBeDue(group: Uint8Array, assumedMs = Number.MAX_SAFE_INTEGER): boolean {
+  mayBeDue(group: Uint8Array, assumedMs = Number.MAX_SAFE_INTEGER, lagMs = 0): boolean {
     if (this.#expiries.nextMs === Number.POSITIVE_INFINITY) return false
-    return this.#due(group, this.#withExpired(this.#options.time.now() ?? assumedMs)) !== null
+    const timeMs = this.#options.time.now()
+    return this.#due(group, this.#withExpired(timeMs === null ? assumedMs : timeMs + lagMs)) !== null
   }
 
   #due(group: Uint8Array, passedMs: number): Uint8Array | null {
