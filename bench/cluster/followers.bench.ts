@@ -84,15 +84,19 @@ async function eventsAt(port: number): Promise<number[]> {
 
 async function acrossRegions(cluster: LiveCluster): Promise<void> {
   await using virginia = await connect(cluster.urls(0))
-  await medianMs(() => virginia.increment('n'))
-  const writeAloneMs = await medianMs(() => virginia.increment('n'))
+  const write = () => virginia.increment('unwatched')
+  await medianMs(write)
+  const writeAloneMs = await medianMs(write)
   const links = await Promise.all(FROM_SYDNEY_MS.map((tripMs, id) => proxyTo(portOf(cluster.url(id)), tripMs)))
   const sydney = await startFollower(links.map(urlOf))
   const { following } = await statusAt(sydney.url)
   const source = links.findIndex((link) => urlOf(link) === following?.source)
   if (source < 0) throw new Error(`the follower has bypassed the delays: ${following?.source}`)
+  // The new process compiles its code on the cores of the members.
+  await medianMs(write)
+  const writeMs = await medianMs(write)
   const [atSource, atFollower] = [await eventsAt(cluster.redisPort(source)), await eventsAt(sydney.redisPort)]
-  const writeMs = await medianMs(() => virginia.increment('n'))
+  await medianMs(() => virginia.increment('n'))
   while (atFollower.length < SAMPLES) await pause(10)
   await using local = await connect(sydney.url, { learn: false })
   const readMs = await medianMs(() => local.get('n', { consistency: 'stale' }))

@@ -81,7 +81,7 @@ test('HTTP and the library write as their own user, and exactly once across foll
 test('admits neither the follower secret, nor a secret that it cannot verify, nor a client without one', async () => {
   for (const secret of [FOLLOWER_SECRET, SECRET, '']) {
     assert.match(await http(follower.url, 'GET /kv/a1?consistency=stale', secret), /^401/)
-    await rejects(Connection.open(follower.url, secret ? { secret } : {}), 'unauthorized')
+    await rejects(Connection.open(follower.url, { openTimeoutMs: 30_000, ...(secret && { secret }) }), 'unauthorized')
   }
   assert.match(await follower.redis().ask('get a1'), /^-NOAUTH/)
   // The application has no login either, so the members refuse it.

@@ -229,7 +229,8 @@ test('the status keeps its fields', async () => {
   assert.equal(Object.keys(counts).sort(), 'commands,cycles,deferred,dropped,fast,noop,recovered,slow'.split(','))
   assert.equal(Object.keys(sessions).sort(), ['bytes', 'open', 'requests'])
   const names =
-    'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,engine,epoch,executed,followers,following,' +
+    'certificateUntil,cluster,clusterId,clusterVersion,committed,durability,' +
+    'engine,epoch,executed,followers,following,' +
     'format,fullForwarding,id,journal,journalBytes,journalFileBytes,journalWriteMs,memory,' +
     'oldestUncommittedMs,ready,reason,replayMs,replicas,' +
     'rollovers,roundTripMs,secrets,server,shards,stateHash,time,version,warnings'
