@@ -1,5 +1,6 @@
 /** Runs `checkMachine` on each state machine that the pages and the examples show. */
 import { readdirSync, readFileSync } from 'node:fs'
+import { stripTypeScriptTypes } from 'node:module'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
@@ -14,11 +15,10 @@ const ROOT = join(import.meta.dirname, '../..')
 const read = (path: string) => readFileSync(join(ROOT, path), 'utf8')
 const filesIn = (folder: string) => readdirSync(join(ROOT, folder)).map((name) => `${folder}/${name}`)
 
-const DEFINES_MACHINE = /\bfootprint[(:]|\bkeys: \(/
+const DEFINES_MACHINE = /\bfootprint[(:]|\bkeys(: | =) ?\(/
 
 /** What each program contains, the expression that makes its machine, and commands for it. */
 const MACHINES: [contains: string, make: string, commands: unknown[]][] = [
-  ['function counter()', 'counter()', [[1], [10], [0], [255]].map((bytes) => Uint8Array.from(bytes))],
   ['function counter(version)', 'counter(1)', [Uint8Array.of(0), Uint8Array.of(1), Uint8Array.of(0)]],
   ['export default jsonMachine({\n  charge:', 'exported', chargeCalls()],
   ['const commands = {\n  charge:', 'jsonMachine(commands, { version: 1 })', [...chargeCalls(), ['usage', 'Ada']]],
@@ -26,7 +26,10 @@ const MACHINES: [contains: string, make: string, commands: unknown[]][] = [
   ['function ledger()', 'ledger()', [Uint8Array.of(7, 100), Uint8Array.of(8, 1), Uint8Array.of(7, 50)]],
   ['const seats = jsonMachine({\n  reserve:', 'seats', seatCalls('reserve')],
   ['const machine = jsonMachine({\n  reserve:', 'machine', seatCalls('reserve')],
+  ['tx: Tx<Data>', 'seats', [...seatCalls('hold'), ['holder', '12A']].map((call) => call.toSpliced(1, 0, 'tosca'))],
   ['const seats = jsonMachine({\n  hold:', 'seats', [...seatCalls('hold'), ['holder', '12A']]],
+  ['const machine = jsonMachine({\n  sell:', 'machine', seatCalls('sell')],
+  ['const machine = jsonMachine({\n  hold:', 'machine', [...seatCalls('hold'), ['release', '12B']]],
   [
     'const machine = new KeyValueStore({\n  commands: {\n    publish:',
     'new KeyValueStore({ commands: machine.commands })',
@@ -60,7 +63,7 @@ for (const { place, text } of programs) {
     const [contains, make, commands] = MACHINES.find(([contains]) => text.includes(contains)) ?? []
     assert.ok(contains, 'add this machine to MACHINES')
     // The definition ends at the first closing brace in the first column. The rest of the program would open ports.
-    const [definition = ''] = text.match(/^.*?^\}\)?$/ms) ?? []
+    const [definition = ''] = stripTypeScriptTypes(text).match(/^.*?^\}\)?$/ms) ?? []
     const script = definition.replaceAll(/^import .*$/gm, '').replace('export default', 'const exported =')
     const body = `${script}\nreturn () => ${make}`
     const source = new Function(...Object.keys(epaxos), body)(...Object.values(epaxos))

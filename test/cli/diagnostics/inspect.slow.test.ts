@@ -43,6 +43,8 @@ async function makeDirectory(path: string, kind = DEFAULT_JOURNAL): Promise<void
   const journal = await directory.openJournal()
   const peer = { type: RecordType.peer, id: 2, incarnation: new Uint8Array(16).fill(7), heard: 0 } as const
   for (let number = 1; number <= 4; number++) journal.append(encodeRecords([start(number)], OWN_CLUSTER_VERSION))
+  // The trim must get a frame of its own, behind these values, also on a slow disk.
+  await new Promise((resolve, reject) => journal.onDurable((upTo) => upTo === 4 && resolve(upTo), reject))
   const store = await openCheckpoints(directory.checkpointsPath)
   const writer = store.begin({
     formatVersion: FORMAT_VERSION,
