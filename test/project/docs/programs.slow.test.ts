@@ -28,6 +28,7 @@ function typed(text: string): string {
     .replace('function counter(version)', "function counter(version: number): import('epaxos').StateMachine")
     .replace('const send = (command)', 'const send = (command: number)')
     .replace('const commands = {', "const commands: import('epaxos').JsonCommands = {")
+    .replace('const keys = (seat) =>', 'const keys = (seat: string) =>')
     .replace('const CALLS =', 'const CALLS: [name: any, ...args: any[]][] =')
     .replace('keys: (seat) => [seat],\n  run: () =>', 'keys: (seat: string) => [seat],\n  run: (..._: unknown[]) =>')
     .replace('function exit(error)', 'function exit(error: unknown): never')

@@ -48,7 +48,7 @@ async function run(files: Record<string, string>, args: string[] = [], env = {})
 }
 
 test('passes when all tests pass, and prints the sum of their volumes', async () => {
-  const counted = `import { volume } from '../../support/volumes.ts'\nvolume('things', 20)\n${PASSING}`
+  const counted = `import { volume } from '../../test/support/volumes.ts'\nvolume('things', 20)\n${PASSING}`
   const { code, output, lastLine } = await run({ one: counted, two: counted, three: PASSING }, ['one.test', 'two.test'])
   assert.is(code, 0)
   assert.is(lastLine, '2 passed, 0 failed')
@@ -57,7 +57,7 @@ test('passes when all tests pass, and prints the sum of their volumes', async ()
 })
 
 test('reports a run that is too long only for a slow machine apart, and it hides no failure', async () => {
-  const slow = `import { assertRunsWithin } from '../../support/time-limits.ts'
+  const slow = `import { assertRunsWithin } from '../../test/support/time-limits.ts'
 assertRunsWithin(() => {}, 1000, 0, 'the run')\n${PASSING}`
   const env = { EPAXOS_TIME_LIMITS: '1' }
   const { code, output } = await run({ slow }, [], env)
@@ -68,7 +68,7 @@ assertRunsWithin(() => {}, 1000, 0, 'the run')\n${PASSING}`
 
 test('prints one line for a file that passes, and details for a failure, in CI and for chosen files', async () => {
   const files = {
-    good: `import { volume } from '../../support/volumes.ts'\nvolume('things', 1)\nconsole.log('hi')\n${PASSING}`,
+    good: `import { volume } from '../../test/support/volumes.ts'\nvolume('things', 1)\nconsole.log('hi')\n${PASSING}`,
     bad: `${HEAD}console.log('a clue')\ntest('fails', () => assert.is(1, 2))\ntest.run()`,
   }
   const { output } = await run(files)
@@ -102,7 +102,7 @@ test('selects files by tier, by path and by content', async () => {
 test('in CI, fails at a skip that is not listed, and names its file', async () => {
   const files = {
     bare: `${PASSING}test.skip('not today', () => {})`,
-    needs: `import { canRun } from '../../support/requirements.ts'\n${PASSING}canRun('a part', 'no-such-program')`,
+    needs: `import { canRun } from '../../test/support/requirements.ts'\n${PASSING}canRun('a part', 'no-such-program')`,
   }
   const { code, output, lastLine } = await run(files, [], { CI: 'true' })
   assert.equal([code, lastLine], [1, '2 passed, 2 failed, 2 skipped'])
@@ -120,7 +120,7 @@ test('fails at tests that are defined but never run', async () => {
 })
 
 test('skips a test whose requirement is missing, and says which', async () => {
-  const needs = `import { requiring } from '../../support/requirements.ts'
+  const needs = `import { requiring } from '../../test/support/requirements.ts'
 ${HEAD}requiring(test, 'sh')('runs', () => {})
 requiring(test, 'sh', 'no-such-program')('would fail', () => assert.unreachable())
 test.run()`
