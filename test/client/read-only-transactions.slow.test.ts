@@ -87,7 +87,7 @@ for (const [name, run] of Object.entries(ON_LAN)) {
   test(`${name}: they bypass the log again some time after the last write`, () =>
     run(async ({ db, read, instances }) => {
       await Promise.all([read(), db.put('other', 'new')])
-      for (let left = 20; left > 0; left--) await read()
+      for (let left = 64; left > 0; left--) await read()
       const before = instances()
       await read()
       assert.is(instances(), before)

@@ -1,7 +1,7 @@
 import type { CommandError } from '../../core/base/errors.ts'
 
-/** After a read was moved, this many use the log at once: their client mixes reads and writes, and would pay twice. */
-const LOGGED_READS = 16
+/** A client whose read was moved would pay twice. So it uses the log until this many reads have followed a write. */
+const LOGGED_READS = 64
 
 /**
  * Lets the reads of one client bypass the log, and still take effect after its earlier writes and before its later
@@ -20,7 +20,7 @@ export class ReadOrder {
 
   /** Sends a command that may write. `send` must give it its place in the log before it returns. */
   write<Result>(send: () => Promise<Result>): Promise<Result> {
-    if (this.#movable.size > 0) {
+    if (this.#movable.size > 0 || this.#logged > 0) {
       this.#logged = LOGGED_READS
       for (const move of this.#movable) move()
       this.#movable.clear()
