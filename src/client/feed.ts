@@ -79,14 +79,28 @@ export class Feed<Event = unknown> extends Collection {
 
   /**
    * Removes the events up to and including a position; the numbering continues. Rejects with code `feed_replaced` like
-   * {@link follow}, so that an old position does not remove the events of a new feed.
+   * {@link follow}, so that an old position does not remove the events of a new feed. It reads the events that it
+   * removes, page by page, oldest first; if it fails, call it again.
    */
   async trim(through: string): Promise<void> {
     const seq = seqOf(through)
-    await this.#after(through, await this.end(), 1).catch((error: CommandError) => {
-      if (error.code !== ErrorCode.feedTrimmed) throw error
-    })
-    await this.change('xtrim', 'MINID', seq + 1)
+    // `XTRIM` would also remove the events of a feed that replaces this one after the check. Their IDs differ.
+    for (let limit = MAX_PAGE_EVENTS; ;) {
+      let page: readonly (readonly [id: string])[]
+      try {
+        page = (await this.read('xrange', '-', seq, 'COUNT', limit)) as unknown as typeof page
+      } catch (error) {
+        if ((error as CommandError).code !== ErrorCode.tooLarge || limit === 1) throw error
+        limit = Math.ceil(limit / 8)
+        continue
+      }
+      await this.#after(through, await this.end(), 1).catch((error: CommandError) => {
+        if (error.code !== ErrorCode.feedTrimmed) throw error
+      })
+      if (page.length > 0) await this.change('xdel', ...page.map(([id]) => id))
+      if (page.length < limit) return
+      limit = Math.min(2 * limit, MAX_PAGE_EVENTS)
+    }
   }
 
   /** The watch only says when to read. After a failed read, its next batch does, which arrives within seconds. */

@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Client, CommandError, connect, type Feed, type FeedEntry, jsonMachine } from '../../src/index.ts'
+import { Feed } from '../../src/client/feed.ts'
+import { type Client, CommandError, connect, type FeedEntry, jsonMachine } from '../../src/index.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { testCluster } from '../../src/testing/index.ts'
 import { STEP_COMMANDS, type Step } from '../store/transaction-steps.ts'
@@ -75,6 +76,32 @@ for (const [how, remove] of Object.entries(REMOVALS)) {
     assert.is((await feed.last(9)).length, 4)
   })
 }
+
+test('a trim removes nothing of a feed that replaces its own between any two of its commands', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1 })
+  const db = await connect(cluster.replica(0))
+  for (let at = 0, left = -1; left < 0; at++) {
+    await run(db, ['delete', 'f'], ...appends(1, 2, 3))
+    const through = (await db.feed('f').last(2))[1]?.position as string
+    left = at
+    const execute: typeof db.execute = async (...args) => {
+      if (left-- === 0) await run(db, ['delete', 'f'], ...appends('a', 'b', 'c'))
+      return db.execute(...args)
+    }
+    const trimmed = new Feed({ execute }, 'f', () => db.watch('f')).trim(through)
+    await trimmed.catch(({ code }) => assert.is(code, 'feed_replaced'))
+    assert.equal(eventsOf(await db.feed('f').last(9)), left < 0 ? ['c', 'b', 'a'] : [3], `before command ${at}`)
+  }
+})
+
+test('a trim covers many events, and large ones', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1 })
+  const db = await connect(cluster.replica(0))
+  for (let left = 12; left > 0; left--) await run(db, ...appends('x'.repeat(1_000_000)))
+  await run(db, ...appends(...numbers(600)))
+  await db.feed('f').trim((await db.feed('f').last(2))[1]?.position as string)
+  assert.equal(eventsOf(await db.feed('f').last(9)), [600])
+})
 
 test('a feed that is begun again within one call has other positions', async () => {
   await using cluster = await testCluster({ machine, replicas: 1 })
