@@ -395,7 +395,7 @@ export interface Requests {
   /**
    * Runs a group of read-only commands. `respond` is called as for {@link submit}, and for a stale read usually
    * synchronously. An empty stale group succeeds if the replica is ready. `min` is the token of a `min` read, whose
-   * commands must each read one key.
+   * commands must each read 1 to 512 keys.
    */
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void
 
