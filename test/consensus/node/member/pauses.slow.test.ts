@@ -105,6 +105,22 @@ test('fails no request in two pauses of 1.7 s', () =>
     await victim.assertEnd(['done', 'done', 'done', 'done'], 0)
   }))
 
+for (const ms of [600, 1100, 1700]) {
+  test(`does not take a pause of ${ms} ms for overload, although writes are queued`, () =>
+    withVictim(async (victim, { wait }) => {
+      const { queue } = victim.runner.member.proposals.proposer
+      let count = 0
+      for (; queue.isEmpty; count++) {
+        victim.put()
+        await wait(0.5)
+      }
+      victim.process.pause()
+      await wait(ms)
+      victim.process.resume(() => victim.put())
+      await victim.assertEnd(Array(count + 1).fill('done'), 0)
+    }))
+}
+
 test('takes two pauses of 1.7 s for one outage if it does not poll for I/O between them', () =>
   withVictim(async (victim, { wait }) => {
     await victim.beginPut()

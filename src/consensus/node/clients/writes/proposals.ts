@@ -52,6 +52,8 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
   ) => ExpiryCheck | null
   /** See `Departures`. By default no turn is skipped. */
   readonly departures?: { takeTurn(): boolean }
+  /** See `LongCommands.awakeMs`. By default the process is never paused. */
+  readonly awakeMs?: () => number
 }
 
 /**
@@ -351,9 +353,11 @@ export class Proposals implements TurnPart {
   }
 
   #isOverloaded(group: Uint8Array, nowMs: number): boolean {
-    if (this.proposer.large.refuses(group.length, nowMs)) return true
+    // A port can read a request before a pause of the process is discounted, so ages end where the current gap began.
+    const awakeMs = this.#options.awakeMs?.() ?? nowMs
+    if (this.proposer.large.refuses(group.length, awakeMs)) return true
     const bytes = this.#waitingBytes
-    const isFull = (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) || this.#queue.isOverloaded(nowMs)
+    const isFull = (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) || this.#queue.isOverloaded(awakeMs)
     return isFull && !this.#queue.isNegligible(group.length)
   }
 
