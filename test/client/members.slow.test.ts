@@ -232,9 +232,9 @@ test('the client disconnects from a replica whose identity changes', async () =>
 test('of real replicas: a client learns the URLs of those that start after it', async () => {
   const replicas = await Replicas.open({ durability: 'fsync', requestTimeoutMs: 2000 })
   try {
+    await replicas.stop(2)
     await replicas.stop(0)
     await replicas.start(0)
-    await replicas.stop(2)
     await replicas.ready()
     const connection = await Connection.open(replicas.url(0))
     assert.is(connection.clientUrls[2], '')
