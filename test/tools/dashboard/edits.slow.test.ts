@@ -26,6 +26,7 @@ test.after(() => replicas.close())
 const db = () => replicas.replica(0)
 const run = (name: string, key: string, ...args: Bytes[]) => runOnKey(db(), name, key, ...args)
 const says = (page: Page, text: string | RegExp) => untilShown(page.locator('#editor'), text)
+const message = (page: Page) => page.locator('#edit-say').textContent()
 const typed = (page: Page) => page.locator('#value').inputValue()
 
 function dashboardTest(title: string, use: (page: Page) => Promise<void>): void {
@@ -135,8 +136,20 @@ dashboardTest('a save stays conditional behind a proxy that removes the ETag hea
   await says(page, /^(Saved|Not saved)/)
   assert.is(await db().get('proxied'), 'theirs')
   await page.locator('#overwrite').click()
-  await says(page, /^Saved\.$/)
-  assert.is(await db().get('proxied'), 'mine')
+  // The length appears when the page has read its own write, which it must not take for that of another client.
+  await says(page, 'string, 4 bytes')
+  assert.equal([await message(page), await db().get('proxied')], ['Saved.', 'mine'])
+
+  await page.locator('#value').fill('again')
+  const held = Promise.withResolvers<void>()
+  await page.route('**/kv/*', (route) => held.promise.then(() => route.fallback()))
+  await page.locator('#save').click()
+  await page.locator('#value').fill('again, and more')
+  held.resolve()
+  await says(page, 'string, 5 bytes')
+  assert.is(await message(page), 'Saved, except for what you have typed since.')
+  await page.locator('#save').click()
+  await says(page, 'string, 15 bytes')
   await page.unrouteAll({ behavior: 'ignoreErrors' })
 })
 

@@ -124,6 +124,10 @@ export class Edit {
     const { base } = this
     this.rival = null
     if (version.etag === base?.etag) return
+    if (this.#isOwnWrite(version)) {
+      this.base = version
+      return
+    }
     if (!this.isDirty) {
       const isNews = base !== null && version !== ABSENT && !version.isCollection
       if (this.failure === null) this.#outcome = isNews ? 'The value has just changed.' : ''
@@ -134,6 +138,13 @@ export class Edit {
     if (!version.isEditable || version === ABSENT || version.text !== this.draft.text || this.#changesTtl) return
     this.discard()
     this.#outcome = 'The key now holds your text.'
+  }
+
+  /** If a proxy has removed the ETag from the response to a save, only the text identifies what was saved. */
+  #isOwnWrite(version: Version): boolean {
+    const { base } = this
+    if (base?.etag !== '' || base === ABSENT || version === ABSENT) return false
+    return version.isEditable && version.text === base.text
   }
 
   #adopt(version: Version): void {
