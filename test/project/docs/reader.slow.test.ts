@@ -48,7 +48,21 @@ withShell('starts no cluster for a page without that link, or with a cluster of 
   await follow(LINK + page(['sh', 'test ! -e data'], ['sh cluster', 'echo own'], ['text', 'own']))
 })
 
+const SLOW_START = "process.emitWarning('the replica is not ready: the disk is unresponsive', 'EpaxosWarning')"
+
+withShell('accepts the warning of a replica that starts slowly', () =>
+  follow(page(['js', `${SLOW_START}\n${SLOW_START}\nsetImmediate(() => console.log('done'))`], ['text', 'done'])),
+)
+
 const BROKEN = [
+  [
+    'any other warning',
+    [
+      ['js', `${SLOW_START}\nprocess.emitWarning('the replica has failed', 'EpaxosWarning')\nconsole.log('done')`],
+      ['text', 'done'],
+    ],
+    /line 3: prints\n(.*\n)*.*the replica has failed/,
+  ],
   [
     'output that differs',
     [

@@ -43,6 +43,9 @@ const OPTIONAL = ['redis-cli', 'curl']
 /** The progress output of a command that takes longer than a second. */
 const PROGRESS = /^epaxos: \w+: (waiting for .*|.* MiB, \d+ %)\n/gm
 
+/** The warning of an embedded replica that takes more than five seconds to start, and Node's hint after it. */
+const SLOW_START = /^\(node:\d+\) EpaxosWarning: the replica is not ready: .*\n(\(Use `node --trace-warnings .*\n)?/gm
+
 /** A replica's JSON log line; in a reader's terminal it would be plain text. */
 const LOGGED = /^\{"level":.*\}\n/gm
 
@@ -204,6 +207,7 @@ class Reader {
     return text
       .replaceAll('\r\n', '\n')
       .replaceAll(PROGRESS, '')
+      .replaceAll(SLOW_START, '')
       .replaceAll(LOGGED, (json) => `${logText(json)}\n`)
       .replaceAll(join(this.#folder, '.home', name), '')
       .replaceAll(/\b127\.0\.0\.1(\d)\b/g, '10.0.0.$1')
