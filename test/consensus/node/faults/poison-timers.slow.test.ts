@@ -14,7 +14,7 @@ import {
 import { withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
 import { rejects } from '../../../support/throws.ts'
-import { until } from '../../../support/until.ts'
+import { HANG_MS, until } from '../../../support/until.ts'
 import { overflow } from './poison-machine.ts'
 
 const test = suite('poison timers')
@@ -32,9 +32,10 @@ const [FATAL, FIXED] = [machineOf(overflow), machineOf(() => 'fixed')]
 async function run(data: string, machine: typeof FATAL, action: (db: Client, failures: Error[]) => Promise<void>) {
   const peers = (await freePorts(1)).map((port) => `127.0.0.1:${port}`)
   const failures: Error[] = []
-  await using replica = await Replica.open({ id: 0, peers, data, machine, onFailure: (error) => failures.push(error) })
+  const onFailure = (error: Error) => failures.push(error)
+  await using replica = await Replica.open({ id: 0, peers, data, machine, onFailure, requestTimeoutMs: HANG_MS })
   await replica.ready()
-  await using db = await connect(replica)
+  await using db = await connect(replica, { requestTimeoutMs: HANG_MS })
   await action(db, failures)
 }
 
