@@ -128,6 +128,8 @@ export class FollowerRequests {
     } else if (mode === 'stale' || (mode === 'local' && !this.#mayBeDue(group)))
       this.#staleReads.submit(group, respond, requester, mode === 'stale')
     else this.#forward(group, mode, respond, requester)
+    // The slots are those of this epoch, which may have ended by the next turn.
+    if (upTo !== null) this.#reads.turn()
   }
 
   /** The time comes with the stream, so it may be as old as the state. */
@@ -158,7 +160,6 @@ export class FollowerRequests {
     const reads = this.#reads
     this.#expiries.turned(nowMs)
     if (reads.hasWork) {
-      reads.turn()
       this.#waiting = this.#waiting.filter(({ read, epoch, slots }) => {
         if (!state.hasReached(epoch, slots)) return read.wanted
         read.finished()

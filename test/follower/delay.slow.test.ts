@@ -65,6 +65,22 @@ test('no local read shows a key that has expired, although the time of its sourc
   assert.not.match(results.join(), /secret|failed/)
 })
 
+test('a min read is served although the epoch of its token ends in the same turn', async () => {
+  await using cluster = await testCluster({ ...options, replicas: 3 })
+  const [member, follower] = [cluster.replica(0), cluster.replica(3)]
+  delayed = []
+  for (let i = 1; i <= 20; i++) await member.increment('n')
+  const { token } = member
+  await member.change({ kind: 'remove', id: 2 })
+  await cluster.advance(100)
+  deliverAll()
+  const outcomes: string[] = []
+  requestsOf(follower).read(encodeGroup([getCommand('n')]), 'min', ({ outcome }) => outcomes.push(outcome), token)
+  assert.is(follower.status().epoch, 0)
+  await cluster.advance(100)
+  assert.equal([follower.status().epoch, outcomes], [1, ['done']])
+})
+
 test('a user that has just been added can log in, and a wrong password is still refused', async () => {
   await using cluster = await testCluster(options)
   const accounts = new Accounts(requestsOf(cluster.replica(1)), null)
