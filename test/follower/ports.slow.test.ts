@@ -170,6 +170,22 @@ test('Redis clients read, and get an error that names a member for the rest', as
   assert.match(await client.ask('hello'), '$7 replica')
 })
 
+test('read-only scripts run for any reader, and neither write nor publish', async () => {
+  await addUser('reader', ['read:s'])
+  const client = follower.redis()
+  assert.is(await client.ask(`auth reader "${ANN.password}"`), '+OK')
+  await members.replica(1).put('s', 'v')
+  assert.is(await client.ask(`eval_ro "return redis.call('get', KEYS[1])" 1 s`), '$1 v')
+  const sha = (await client.ask(`script load "return redis.call('strlen', ARGV[1])"`)).slice(-40)
+  assert.is(await client.ask(`evalsha_ro ${sha} 0 s`), ':1')
+  assert.match(await client.ask(`evalsha_ro ${sha} 0 r`), /^-/)
+  await client.ask(`auth root "${ANN.password}"`)
+  for (const name of ['set', 'publish'])
+    assert.match(await client.ask(`eval_ro "return redis.call('${name}', 's', 'x')" 0`), /^-ERR Write commands are not/)
+  // A key is no option.
+  assert.is(await client.ask('xread streams block 0'), '*-1')
+})
+
 test('keyspace events and expiries arrive, and no local read shows an expired key', async () => {
   const [subscriber, reader] = [follower.redis(), follower.redis()]
   for (const client of [subscriber, reader]) await client.ask(`auth root "${ANN.password}"`)

@@ -11,7 +11,7 @@ import type { RedisCommand } from './call.ts'
 const LOCAL = new Set(
   [
     'auth hello ping echo quit reset select readonly readwrite multi exec discard unwatch unsubscribe punsubscribe',
-    'info role cluster command slowlog config|get config|resetstat acl|whoami',
+    'info role cluster command script slowlog config|get config|resetstat acl|whoami',
     'client|id client|info client|getname client|setname client|setinfo client|no-evict',
   ].flatMap((names) => names.split(' ')),
 )
@@ -25,11 +25,11 @@ const EVENTS: Readonly<Record<string, RegExp>> = {
 /** Throws the error for a call that only members serve. */
 export function checkOnFollower({ name, flags, data }: RedisCommand, args: Args, follower: FollowerPort): void {
   const [container = ''] = name.split('|', 1)
-  if (LOCAL.has(name) || LOCAL.has(container)) return
+  if (LOCAL.has(name) || LOCAL.has(container) || name === 'eval_ro' || name === 'evalsha_ro') return
   const words = () => args.slice(1).map((arg) => arg.toString('latin1', 0, 64))
   const refusal = (prefix: string, what: string) => new RedisError(`${prefix} ${follower.refusal(what).message}`)
   if (data !== null && flags.includes('readonly')) {
-    if (data.blocks === null || !words().some((word) => /^block$/i.test(word))) return
+    if (data.blocks === null || !/^block$/i.test(words().find((word) => /^(block|streams)$/i.test(word)) ?? '')) return
     throw refusal('ERR', 'blocking reads')
   }
   const events = EVENTS[name]
