@@ -95,6 +95,7 @@ ${ReplicaExit.internal}, and a port that is already in use causes exit code ${Re
       outdated: 'Start the replica with the new binary: the cluster has been upgraded (`epaxos upgrade`).',
       unfinished_drain:
         'Check the queues that the log names for lost jobs. Raise `--drain-timeout-ms`, and keep a majority running.',
+      foreign_cluster: 'Only a [follower](followers.md) exits with it. Check `--follow`, and start it again.',
       removed: 'Nothing. To reuse the host, empty the data directory and join as a new member.',
       contradiction:
         'Keep the directory and the log, and report a bug. ' +

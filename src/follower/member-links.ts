@@ -9,6 +9,9 @@ import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 /** A source is left after this much silence, and a round trip. It sends ten heartbeats a second. */
 const SILENCE_MS = 1200
 
+/** A follower gives up after this many reports that no member has accepted, if another cluster is at all given URLs. */
+const MAX_UNHEARD_REPORTS = 10
+
 export interface MemberLinksOptions {
   readonly follow: FollowSettings
   readonly platform: Platform
@@ -50,6 +53,8 @@ export class MemberLinks {
   readonly #busy = new Set<string>()
   /** The latest epoch that a member has reported. */
   #epoch = 0
+  /** The calls of {@link report} since a member last accepted one. */
+  #unheard = 0
   #isClosed = false
 
   constructor(options: MemberLinksOptions) {
@@ -79,6 +84,7 @@ export class MemberLinks {
   /** Reports to every member, and connects to those without a link. */
   report(): void {
     const { all } = this.#urls
+    this.#unheard++
     for (const url of [...this.#links.keys(), ...this.problems.keys()]) {
       if (all.includes(url) || this.#links.get(url)?.closed === false) continue
       this.#links.delete(url)
@@ -99,6 +105,8 @@ export class MemberLinks {
     const link = known === undefined || known.closed ? await this.#connect(url) : known
     const sinceMs = platform.now()
     await ask(link, { type: 'keep', ...report() })
+    this.#unheard = 0
+    this.#urls.tried(url, false)
     const isNew = !this.roundTripMs.has(link)
     this.roundTripMs.set(link, platform.now() - sinceMs)
     if (!isNew) return
@@ -141,6 +149,10 @@ export class MemberLinks {
       malformed: `it does not support followers; upgrade it (${message})`,
     }
     this.problems.set(url, hints[code] ?? message)
+    if (!this.#urls.allForeign || this.#unheard <= MAX_UNHEARD_REPORTS) return
+    // Otherwise it would serve the data and admit the users of the old cluster for ever.
+    const what = 'another cluster is at the URLs of this follower, as after a restore: start it again to follow that'
+    this.#options.failed(new EpaxosError(ErrorCode.foreignCluster, what))
   }
 
   close(): void {

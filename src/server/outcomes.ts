@@ -95,7 +95,7 @@ export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   result_gone: { status: 500, command: refused, replica: internal },
   closed: { status: 503, command: refused, replica: internal },
   unreachable: { status: 503, command: refused, replica: internal },
-  foreign_cluster: { status: 500, command: refused, replica: internal },
+  foreign_cluster: { status: 500, command: refused, replica: configuration },
   wrong_shard: { status: 421, command: refused, replica: internal },
   unauthorized: { status: 401, command: refused, replica: internal },
   bad_change: { status: 409, command: unmet, replica: internal },
