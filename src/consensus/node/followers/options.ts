@@ -63,7 +63,17 @@ export function followSettings(options: FollowOptions & OtherOptions, secret: Se
   }
   const usesTls = urls.map((url) => isSecure(url, tls === false)).includes(true)
   const ca = followCa ?? (tls ? tls.ca : null)
-  return { urls: [...urls], secret, ca, login: login && { ...login }, name: advertise || hostname(), usesTls }
+  return { urls: [...urls], secret, ca, login: login && { ...login }, name: nameOf(advertise), usesTls }
+}
+
+/** Followers on different hosts may have the same loopback URL. */
+function nameOf(advertise = ''): string {
+  const url = URL.parse(advertise)
+  return url !== null && isOnLoopback(url) ? `${advertise} on ${hostname()}` : advertise || hostname()
+}
+
+function isOnLoopback(url: URL): boolean {
+  return isLoopback(url.hostname.replace(/^\[|\]$/g, ''))
 }
 
 function isSecure(text: string, waivesTls: boolean): boolean {
@@ -71,7 +81,7 @@ function isSecure(text: string, waivesTls: boolean): boolean {
   if (url === null || !/^(http|ws)s?:$/.test(url.protocol))
     throw invalid(`follow URL: must be like https://host:7001, got ${got}`)
   if (url.protocol.endsWith('s:')) return true
-  if (waivesTls || isLoopback(url.hostname.replace(/^\[|\]$/g, ''))) return false
+  if (waivesTls || isOnLoopback(url)) return false
   throw invalid(`follow URL: must be https://… beyond loopback, or else pass --no-tls (tls: false), got ${got}`)
 }
 

@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs'
+import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../../src/client/index.ts'
-import type { Status } from '../../../../src/consensus/node/base/requests.ts'
 import { Client } from '../../../server/redis/compatibility/conversation.ts'
 import { Cli, killAllCli, runCli, withFolder } from '../../../support/cli.ts'
 import { TestCa } from '../../../support/clusters/certificates.ts'
@@ -21,7 +21,15 @@ const STATE_MB = reduced(100, 10)
 test('a follower loads a large state under writes, and outlives its source without a reload', async () => {
   const flags = ['--warm-up-ms', '0', '--request-timeout-ms', '20000', '--drain-timeout-ms', '0']
   await LiveCluster.use({ followers: 1, flags }, async (cluster) => {
-    const following = async () => (await cluster.status(FOLLOWER)).following as NonNullable<Status['following']>
+    // After a pause of its process, a replica closes its connections.
+    const statusOf = (id: number) => cluster.status(id).catch(() => null)
+    const following = async () => (await statusOf(FOLLOWER))?.following
+    // A member keeps a log from the first report on, which it refuses while it is not ready.
+    const allKeepLogs = () =>
+      until('all members keep a log', async () =>
+        (await Promise.all(cluster.ids.map(statusOf))).every((status) => status?.followers?.length),
+      )
+    await allKeepLogs()
     await using writer = await connect(cluster.urls(1), { requestTimeoutMs: 60_000 })
     const subscriber = new Client(cluster.redisPort(FOLLOWER))
     await subscriber.ask('subscribe __keyspace@0__:n')
@@ -33,14 +41,19 @@ test('a follower loads a large state under writes, and outlives its source witho
       while (isWriting) count = await writer.increment('n')
     })()
     cluster.signal(FOLLOWER, 'SIGCONT')
-    await until('it has reloaded', async () => (await following().catch(() => null))?.loads === 2)
+    await until('it has reloaded', async () => (await following())?.loads === 2)
+    await until('the subscriber is disconnected', async () => subscriber.isClosed)
+    await allKeepLogs()
     await cluster.allReady()
-    assert.ok(subscriber.isClosed)
 
     await using near = await connect(cluster.url(FOLLOWER), { learn: false, requestTimeoutMs: 60_000 })
     const increments = Array.from({ length: 50 }, () => near.increment('forwarded'))
-    const { source } = await following()
-    const killed = cluster.ids.find((id) => cluster.url(id) === source) as number
+    let killed = -1
+    await until('it has a source', async () => {
+      const source = (await following())?.source
+      killed = cluster.ids.findIndex((id) => cluster.url(id) === source)
+      return killed >= 0
+    })
     await cluster.stop(killed, 'SIGKILL')
     assert.equal(
       await Promise.all(increments),
@@ -53,7 +66,7 @@ test('a follower loads a large state under writes, and outlives its source witho
     cluster.start(killed)
     await cluster.allReady()
     await cluster.converged()
-    assert.is((await following()).loads, 2)
+    assert.is((await cluster.status(FOLLOWER)).following?.loads, 2)
   })
 })
 
@@ -74,7 +87,8 @@ test('epaxos cluster starts a follower with TLS and secrets, and epaxos status l
     }
     await at(1, 'put', 'k', 'through the follower')
     assert.match(await at(0, 'get', 'k'), 'through the follower')
-    assert.match(await at(0, 'status'), new RegExp(`^follower https://127.0.0.1:${port + 1}  .*, follows 0$`, 'm'))
+    const name = `https://127.0.0.1:${port + 1} on ${hostname()}`
+    assert.match(await at(0, 'status'), new RegExp(`^follower ${name}  .*, follows 0$`, 'm'))
     assert.match(await at(1, 'status'), new RegExp(`^follower of https://127.0.0.1:${port}, .*: ready`))
     assert.is((await cluster.kill('SIGTERM')).code, 0)
   })
