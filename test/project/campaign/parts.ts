@@ -60,6 +60,11 @@ export const PARTS: readonly Part[] = [
     steps: [tests(['test/system/leaks/', '--timeout', '3600'], { EPAXOS_VOLUME: '20' })],
   },
   {
+    name: 'soak',
+    summary: 'three replicas and a follower under a mixed load for an hour, with level memory, descriptors and disk',
+    steps: [{ program: 'test/system/soak/main.ts', args: [] }],
+  },
+  {
     name: 'time-limits',
     summary: 'limits on elapsed and CPU time, one file at a time; it needs an idle machine',
     steps: [tests([...ALL_TIERS, '--containing', 'import .*/time-limits', '--jobs', '1'], { EPAXOS_TIME_LIMITS: '1' })],

@@ -3,17 +3,14 @@ import { once } from 'node:events'
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type Client, type ConnectOptions, connect } from '../../../src/client/index.ts'
 import type { ReplicaOptions } from '../../../src/consensus/node/options.ts'
 import { TestCa } from '../../support/clusters/certificates.ts'
 import { freePorts } from '../../support/ports.ts'
 import { programLine } from '../../support/program.ts'
 import { TcpProxy } from '../../support/tcp-proxy.ts'
 import { HANG_MS } from '../../support/until.ts'
+import { type PortNumbers, Ports, SECRET } from './ports.ts'
 import type { Actions, Setup } from './subject.ts'
-import { Wire } from './wire.ts'
-
-export const SECRET = 'the secret of the cluster'
 
 export const IDS = [0, 1, 2] as const
 
@@ -46,16 +43,12 @@ const V8_FLAGS = [
  */
 const ENVIRONMENT = { MALLOC_ARENA_MAX: '1', MALLOC_MMAP_THRESHOLD_: '131072', NODE_OPTIONS: '' }
 
-type Port = 'peer' | 'client' | 'redis'
-
 /** The process of `subject.ts`, and the ways to reach it. Replica 1 has the LMDB journal, and the others have files. */
-export class Cluster {
+export class Cluster extends Ports {
   /** By replica: the proxy through which the others reach it. Empty without the option. */
   readonly proxies: readonly TcpProxy[]
   readonly #process: ChildProcess
   readonly #folder: string
-  readonly #ports: Readonly<Record<Port, readonly number[]>>
-  readonly #ca: string | null
   readonly #calls = new Map<number, (response: { result?: unknown; error?: string }) => void>()
   #nextCall = 0
 
@@ -99,14 +92,13 @@ export class Cluster {
   private constructor(
     child: ChildProcess,
     folder: string,
-    ports: Record<Port, number[]>,
+    ports: PortNumbers,
     ca: string | null,
     proxies: readonly TcpProxy[],
   ) {
+    super(ports, ca)
     this.#process = child
     this.#folder = folder
-    this.#ports = ports
-    this.#ca = ca
     this.proxies = proxies
     child.on('message', (response: { id: number }) => this.#calls.get(response.id)?.(response as object))
     child.on('exit', () => {
@@ -125,20 +117,6 @@ export class Cluster {
       })
       this.#process.send({ id, name, argument }, (error) => error && reject(error))
     }) as ReturnType<Actions[Name]>
-  }
-
-  /** Opens a connection, with TLS if the cluster has it, unless `isPlain`. */
-  wire(port: Port, id: number, isPlain = false): Wire {
-    return new Wire(this.#ports[port][id] as number, isPlain ? null : this.#ca)
-  }
-
-  /** Connects the client library, and closes it after its use. */
-  async withClient(id: number, options: ConnectOptions, use: (client: Client) => Promise<void>): Promise<void> {
-    const url = `${this.#ca === null ? 'ws' : 'wss'}://127.0.0.1:${this.#ports.client[id]}`
-    const patient = { openTimeoutMs: HANG_MS, silenceMs: HANG_MS, requestTimeoutMs: HANG_MS }
-    const tls = this.#ca === null ? {} : { tls: { ca: this.#ca } }
-    const client = await connect(url, { learn: false, ...patient, ...tls, ...options })
-    await use(client).finally(() => client.close())
   }
 
   async close(): Promise<void> {

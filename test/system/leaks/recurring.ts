@@ -7,7 +7,8 @@ import { encodeCommand } from '../../server/redis/compatibility/conversation.ts'
 import type { TcpProxy } from '../../support/tcp-proxy.ts'
 import { rejects } from '../../support/throws.ts'
 import { until } from '../../support/until.ts'
-import { type Cluster, type ClusterOptions, IDS, SECRET } from './cluster.ts'
+import { type Cluster, type ClusterOptions, IDS } from './cluster.ts'
+import { type Ports, SECRET } from './ports.ts'
 import type { Wire } from './wire.ts'
 
 /**
@@ -31,7 +32,7 @@ export type ClusterName = keyof typeof CLUSTERS
 /** Filling these caches and waiting for the expiry take minutes, so only the campaign's part `leaks` runs them. */
 export const LONG: readonly ClusterName[] = ['caches', 'expiry']
 
-export interface Recurring {
+export interface Recurring<Subject = Cluster> {
   readonly name: string
   /** The clusters on which it runs, each with the repetitions of a round at volume 1. */
   readonly counts: Partial<Record<ClusterName, number>>
@@ -44,7 +45,7 @@ export interface Recurring {
   /** For what expires: waits until it has, before each sample. */
   readonly expired?: (cluster: Cluster) => Promise<void>
   /** Does the thing once, and throws unless it has happened. No two calls have the same `n`. */
-  readonly repeat: (cluster: Cluster, n: number) => Promise<void>
+  readonly repeat: (cluster: Subject, n: number) => Promise<void>
 }
 
 const MIB = 1 << 20
@@ -57,7 +58,7 @@ function request(line: string, body = '', headers = `Authorization: Bearer ${SEC
 }
 
 /** Makes a request on a new connection, which the server closes. Resolves with the response, which must be 2xx. */
-async function http(cluster: Cluster, id: number, line: string, body = '', headers = ''): Promise<string> {
+export async function http(cluster: Ports, id: number, line: string, body = '', headers = ''): Promise<string> {
   const wire = cluster.wire('client', id)
   void wire.send(request(line, body, `Authorization: Bearer ${SECRET}\r\nConnection: close\r\n${headers}`))
   const response = await wire.closed()
@@ -65,13 +66,13 @@ async function http(cluster: Cluster, id: number, line: string, body = '', heade
   return response
 }
 
-async function metric(cluster: Cluster, id: number, name: string): Promise<number> {
+export async function metric(cluster: Ports, id: number, name: string): Promise<number> {
   const [, value] = new RegExp(`^${name}\\S* (\\S+)`, 'm').exec(await http(cluster, id, 'GET /metrics')) ?? []
   assert.ok(value, `no metric ${name}`)
   return Number(value)
 }
 
-async function redis(cluster: Cluster, id: number): Promise<Wire> {
+export async function redis(cluster: Ports, id: number): Promise<Wire> {
   const wire = cluster.wire('redis', id)
   await wire.ask(encodeCommand(['AUTH', SECRET]), /^\+OK\r\n/)
   return wire
@@ -104,7 +105,8 @@ const USER = JSON.stringify({
   ...Object.fromEntries(Object.entries(keys).map(([name, bytes]) => [name, Buffer.from(bytes).toString('base64')])),
 })
 
-export const RECURRING: readonly Recurring[] = [
+/** What clients do through the ports alone, with small values. The campaign's part `soak` repeats these rows too. */
+export const OF_CLIENTS: readonly Recurring<Ports>[] = [
   {
     name: 'an HTTP connection',
     counts: { clients: 24, TLS: 9 },
@@ -144,29 +146,6 @@ export const RECURRING: readonly Recurring[] = [
     },
   },
   {
-    name: 'a MiB of written keys, which replicas remember for WATCH',
-    counts: { caches: 1 },
-    async repeat(cluster, n) {
-      const wire = await redis(cluster, n % 3)
-      const script = "for _ = 1, 128 do redis.call('set', KEYS[1], '') end return redis.call('del', KEYS[1])"
-      await wire.ask(encodeCommand(['EVAL', script, '1', unique(n).padEnd(8190, 'x')]), /^:1/)
-      await wire.end()
-      await until(async () => (await cluster.call('recentBytes')) <= 16 * MIB, 'the recent writes to be trimmed')
-    },
-    expired: (cluster) => until(async () => (await cluster.call('recentBytes')) < MIB, 'the last trim'),
-  },
-  {
-    name: 'a script that asks for the time on 10,000 new keys, which replicas remember',
-    counts: { caches: 1 },
-    async repeat(cluster, n) {
-      const wire = await redis(cluster, n % 3)
-      const keys = Array.from({ length: 10_000 }, (_, i) => unique(10_000 * n + i))
-      await wire.ask(encodeCommand(['EVAL', "return #redis.call('time')", '10000', ...keys]), /^:2/)
-      await wire.end()
-    },
-    expired: (cluster) => until(async () => (await cluster.call('timesBytes')) < 1000, 'the last fold'),
-  },
-  {
     name: 'a read of 500 new keys',
     counts: { clients: 3 },
     bound: { count: 30, bytes: 2 * MIB },
@@ -182,12 +161,6 @@ export const RECURRING: readonly Recurring[] = [
     counts: { clients: 24, TLS: 9 },
     lanes: 24,
     repeat: (cluster, n) => cluster.withClient(n % 3, { secret: SECRET }, writeAndRead),
-  },
-  {
-    name: 'a client in the process of the replica',
-    counts: { clients: 24 },
-    lanes: 24,
-    repeat: (cluster, n) => cluster.call('useInProcessClient', n % 3),
   },
   {
     name: 'a connection to each port that is reset in the middle of a request',
@@ -316,6 +289,72 @@ export const RECURRING: readonly Recurring[] = [
     },
   },
   {
+    name: 'a backup that its client abandons',
+    counts: { checkpoints: 3 },
+    async repeat(cluster, n) {
+      const wire = cluster.wire('client', n % 3)
+      await wire.send(request('GET /backup'))
+      await http(cluster, n % 3, 'PUT /kv/key', 'value')
+      wire.reset()
+    },
+  },
+  {
+    name: 'a watch',
+    counts: { reads: 24 },
+    lanes: 24,
+    async repeat(cluster, n) {
+      const wire = cluster.wire('client', n % 3)
+      await wire.ask(request(`GET /watch?present=true&prefix=${unique(n)}`), /"current"/)
+      wire.reset()
+      await cluster.withClient(n % 3, { secret: SECRET, session: false }, async (client) => {
+        for await (const { type } of client.watch(unique(n), { present: true })) if (type === 'current') break
+      })
+    },
+  },
+  {
+    name: 'a session that its client abandons',
+    counts: { expiry: 100 },
+    lanes: 24,
+    async repeat(cluster, n) {
+      await http(cluster, n % 3, 'PUT /kv/key', 'value', `Epaxos-Session: ${unique(n)}\r\nEpaxos-Request: 1\r\n`)
+    },
+    expired: (cluster) =>
+      until(async () => (await metric(cluster, 0, 'epaxos_session_memory_bytes')) === 0, 'the sessions to expire'),
+  },
+]
+
+export const RECURRING: readonly Recurring[] = [
+  ...OF_CLIENTS,
+  {
+    name: 'a MiB of written keys, which replicas remember for WATCH',
+    counts: { caches: 1 },
+    async repeat(cluster, n) {
+      const wire = await redis(cluster, n % 3)
+      const script = "for _ = 1, 128 do redis.call('set', KEYS[1], '') end return redis.call('del', KEYS[1])"
+      await wire.ask(encodeCommand(['EVAL', script, '1', unique(n).padEnd(8190, 'x')]), /^:1/)
+      await wire.end()
+      await until(async () => (await cluster.call('recentBytes')) <= 16 * MIB, 'the recent writes to be trimmed')
+    },
+    expired: (cluster) => until(async () => (await cluster.call('recentBytes')) < MIB, 'the last trim'),
+  },
+  {
+    name: 'a script that asks for the time on 10,000 new keys, which replicas remember',
+    counts: { caches: 1 },
+    async repeat(cluster, n) {
+      const wire = await redis(cluster, n % 3)
+      const keys = Array.from({ length: 10_000 }, (_, i) => unique(10_000 * n + i))
+      await wire.ask(encodeCommand(['EVAL', "return #redis.call('time')", '10000', ...keys]), /^:2/)
+      await wire.end()
+    },
+    expired: (cluster) => until(async () => (await cluster.call('timesBytes')) < 1000, 'the last fold'),
+  },
+  {
+    name: 'a client in the process of the replica',
+    counts: { clients: 24 },
+    lanes: 24,
+    repeat: (cluster, n) => cluster.call('useInProcessClient', n % 3),
+  },
+  {
     name: 'a follower that comes and goes',
     counts: { followers: 6 },
     lanes: 6,
@@ -328,16 +367,6 @@ export const RECURRING: readonly Recurring[] = [
     async repeat(cluster, n) {
       await http(cluster, 0, 'PUT /kv/key', 'value')
       await http(cluster, n % 3, 'GET /backup')
-    },
-  },
-  {
-    name: 'a backup that its client abandons',
-    counts: { checkpoints: 3 },
-    async repeat(cluster, n) {
-      const wire = cluster.wire('client', n % 3)
-      await wire.send(request('GET /backup'))
-      await http(cluster, n % 3, 'PUT /kv/key', 'value')
-      wire.reset()
     },
   },
   { name: 'two changes of epoch', counts: { epochs: 1 }, repeat: changeEpochs },
@@ -391,19 +420,6 @@ export const RECURRING: readonly Recurring[] = [
     },
   },
   {
-    name: 'a watch',
-    counts: { reads: 24 },
-    lanes: 24,
-    async repeat(cluster, n) {
-      const wire = cluster.wire('client', n % 3)
-      await wire.ask(request(`GET /watch?present=true&prefix=${unique(n)}`), /"current"/)
-      wire.reset()
-      await cluster.withClient(n % 3, { secret: SECRET, session: false }, async (client) => {
-        for await (const { type } of client.watch(unique(n), { present: true })) if (type === 'current') break
-      })
-    },
-  },
-  {
     name: 'a write that is retained for watches',
     counts: { caches: 12 },
     lanes: 4,
@@ -444,15 +460,5 @@ export const RECURRING: readonly Recurring[] = [
         await wire.ask(encodeCommand(['AUTH', unique(10 * n + i).padEnd(4096, 'x'), password]), /^-WRONGPASS/)
       await wire.end()
     },
-  },
-  {
-    name: 'a session that its client abandons',
-    counts: { expiry: 100 },
-    lanes: 24,
-    async repeat(cluster, n) {
-      await http(cluster, n % 3, 'PUT /kv/key', 'value', `Epaxos-Session: ${unique(n)}\r\nEpaxos-Request: 1\r\n`)
-    },
-    expired: (cluster) =>
-      until(async () => (await metric(cluster, 0, 'epaxos_session_memory_bytes')) === 0, 'the sessions to expire'),
   },
 ]

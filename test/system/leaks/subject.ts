@@ -3,15 +3,14 @@
  * replicas share a process, so that one collection serves all. `cluster.ts` starts it, and calls its actions.
  */
 import { createSecretKey, randomBytes } from 'node:crypto'
-import { appendFileSync, openSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { appendFileSync, openSync, writeFileSync } from 'node:fs'
 import { devNull } from 'node:os'
 import { join } from 'node:path'
-import { setImmediate as nextTurn } from 'node:timers/promises'
-import { getHeapSpaceStatistics, getHeapStatistics } from 'node:v8'
 import { connect, KeyValueStore, Replica, type ReplicaOptions, serveClients, serveRedis } from '../../../src/index.ts'
 import { Code, item, WRITES_KEY } from '../../../src/store/encoding/commands.ts'
 import { until } from '../../support/until.ts'
 import type { Sample } from './level.ts'
+import { measure } from './measure.ts'
 
 export interface Setup {
   readonly folder: string
@@ -120,12 +119,7 @@ const ACTIONS = {
       state = backup.bytes
       await backup.close()
     }
-    // Native objects are freed in the turn after their collection, and can hold further objects.
-    for (let pass = 0; pass < 2; pass++) {
-      await nextTurn()
-      gc?.()
-    }
-    return { ...memory(), ...disk(), state, descriptors: readdirSync('/proc/self/fd').length }
+    return { ...(await measure(setup.folder)), state }
   },
 
   /** The canary: leaks so much of each measure. */
@@ -141,28 +135,6 @@ const ACTIONS = {
 }
 
 export type Actions = typeof ACTIONS
-
-function memory(): Pick<Sample, 'heap' | 'buffers' | 'native'> {
-  const { total_physical_size: heapPages, external_memory: buffers } = getHeapStatistics()
-  // Code is compiled when a rare path first runs.
-  const spaces = getHeapSpaceStatistics().filter(({ space_name }) => !/code|trusted/.test(space_name))
-  const [, kib] = /^RssAnon:\s*(\d+)/m.exec(readFileSync('/proc/self/status', 'latin1')) ?? []
-  const heap = spaces.reduce((sum, space) => sum + space.space_used_size, 0)
-  return { heap, buffers, native: 1024 * Number(kib) - heapPages }
-}
-
-function disk(): Pick<Sample, 'files' | 'disk'> {
-  for (;;) {
-    try {
-      const names = readdirSync(setup.folder, { recursive: true, encoding: 'utf8' })
-      const bytes = names.reduce((sum, name) => sum + 512 * statSync(join(setup.folder, name)).blocks, 0)
-      return { files: names.length, disk: bytes }
-    } catch (error) {
-      // The thread pool is removing an old checkpoint.
-      if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
-    }
-  }
-}
 
 process.on('message', async ({ id, name, argument }: { id: number; name: keyof Actions; argument: never }) => {
   try {

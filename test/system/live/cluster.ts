@@ -107,6 +107,11 @@ export class LiveCluster {
     return `http://${this.#clients[id]}`
   }
 
+  /** Returns a member's peer port. */
+  peerPort(id: number): number {
+    return Number(this.#peers[id]?.[id]?.split(':')[1])
+  }
+
   /** Returns a replica's Redis port. */
   redisPort(id: number): number {
     return this.#redisPorts[id] as number
