@@ -5,9 +5,14 @@ import type { CoreHandle, ExecutedView } from '../../../../core/protocol/handle.
 const MIN_PERIOD_MS = 15
 const MAX_PERIOD_MS = 1000
 
-/** A failed attempt doubles the period, and this many successful ones halve it. So about one in as many fails. */
-const SUCCESSES_PER_FAILURE = 32
-const SHRINKAGE = 2 ** (-1 / SUCCESSES_PER_FAILURE)
+/** This many successful attempts make up for a failed one. Up to that share, attempts cost less than the log. */
+const SUCCESSES_PER_FAILURE = 4
+
+/** So do this many reads that were not attempted. Otherwise a long period could prevent all that would shorten it. */
+const SKIPS_PER_FAILURE = 256
+
+/** The bound of the balance in both directions. One write fails all attempts in flight, so it must exceed those. */
+const MAX_FAILURES = 1024
 
 /**
  * Predicts whether a read of several keys would probe in vain, because one of them is written meanwhile. A key is hot
@@ -16,6 +21,8 @@ const SHRINKAGE = 2 ** (-1 / SUCCESSES_PER_FAILURE)
  */
 export class HotKeys {
   readonly #core: Pick<CoreHandle, 'unexecutedWriters'> & { readonly executed: Pick<ExecutedView, 'vector'> }
+  /** The balance of failed attempts. Each one above 0 doubles the period. */
+  #failures = 0
   #periodMs = MIN_PERIOD_MS
   /** The executed prefixes at the start of the previous and of the current period, and when that began. */
   #previous: Vector = []
@@ -26,7 +33,7 @@ export class HotKeys {
     this.#core = core
   }
 
-  /** Whether any of the keys, given as pairs of hash lanes, is hot. */
+  /** Whether any of the keys, given as pairs of hash lanes, is hot. If so, their read counts as not attempted. */
   includesAny(keys: Uint32Array, nowMs: number): boolean {
     const ageMs = nowMs - this.#sinceMs
     if (ageMs >= this.#periodMs) {
@@ -35,12 +42,18 @@ export class HotKeys {
       this.#current = vector
       this.#sinceMs = nowMs
     }
-    return this.#core.unexecutedWriters(keys, this.#previous).length > 0
+    const isHot = this.#core.unexecutedWriters(keys, this.#previous).length > 0
+    if (isHot) this.#count(-1 / SKIPS_PER_FAILURE)
+    return isHot
   }
 
   /** Notes the end of an attempt. */
   attempted(hasSucceeded: boolean): void {
-    const periodMs = this.#periodMs * (hasSucceeded ? SHRINKAGE : 2)
-    this.#periodMs = Math.min(Math.max(periodMs, MIN_PERIOD_MS), MAX_PERIOD_MS)
+    this.#count(hasSucceeded ? -1 / SUCCESSES_PER_FAILURE : 1)
+  }
+
+  #count(failures: number): void {
+    this.#failures = Math.min(Math.max(this.#failures + failures, -MAX_FAILURES), MAX_FAILURES)
+    this.#periodMs = Math.min(MIN_PERIOD_MS * 2 ** Math.max(this.#failures, 0), MAX_PERIOD_MS)
   }
 }

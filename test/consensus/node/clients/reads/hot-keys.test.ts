@@ -6,39 +6,57 @@ import { Random } from '../../../../support/random.ts'
 
 const test = suite('HotKeys')
 
+/** A phase of 1,000 rounds. Returns whether the key is written during the round. */
+type Phase = (round: number) => boolean
+
 /**
- * Reads one key, and returns the shares of the reads that were attempted and that failed. Each read takes `readMs`, in
- * which the key is written with a probability. There are 1,000 reads for each probability.
+ * Reads one key, and returns for each phase the shares of the reads that were attempted and that failed. In each round,
+ * all clients read at once, which takes `readMs`.
  */
-function run(readMs: number, chances: number[]) {
+function run(readMs: number, clients: number, phases: Phase[]) {
   const executed = { vector: [0] as Vector }
   const keys = new HotKeys({
     executed,
     unexecutedWriters: (_, since = []) => new Float64Array(since[0] === executed.vector[0] ? 0 : 3),
   })
-  const random = new Random(1)
   let nowMs = 0
-  return chances.map((chance) => {
-    const shares = { attempted: 0, failed: 0 }
-    for (let left = 1000; left > 0; left--) {
-      const [isAttempted, isWritten] = [!keys.includesAny(new Uint32Array(2), nowMs), random.chance(chance)]
+  return phases.map((phase) => {
+    let [attempted, failed] = [0, 0]
+    for (let round = 0; round < 1000; round++) {
+      const attempts = Array.from({ length: clients }).filter(() => !keys.includesAny(new Uint32Array(2), nowMs))
+      const isWritten = phase(round)
       if (isWritten) executed.vector = [executed.vector[0]! + 1]
       nowMs += readMs
-      if (!isAttempted) continue
-      keys.attempted(!isWritten)
-      shares.attempted += 0.001
-      if (isWritten) shares.failed += 0.001
+      for (const _ of attempts) keys.attempted(!isWritten)
+      attempted += attempts.length
+      if (isWritten) failed += attempts.length
     }
-    return shares
+    return { attempted: attempted / (1000 * clients), failed: failed / (1000 * clients) }
   })
 }
 
-for (const readMs of [1, 20, 100]) {
-  test(`few attempts fail if a read takes ${readMs} ms, and all are made again when the writes end`, () => {
-    const [hot, cold] = run(readMs, [0.5, 0])
-    assert.ok(hot!.failed < 0.02, `${hot!.failed} failed`)
-    assert.ok(cold!.attempted > 0.95, `${cold!.attempted} attempted`)
-  })
+function everyOther(): Phase {
+  const random = new Random(1)
+  return () => random.chance(0.5)
+}
+
+for (const clients of [1, 50]) {
+  for (const readMs of [1, 20, 100]) {
+    test(`${clients} at once: few attempts fail if a read takes ${readMs} ms, and all resume when writes end`, () => {
+      const [hot, cold] = run(readMs, clients, [everyOther(), () => false])
+      assert.ok(hot!.failed < 0.02, `${hot!.failed} failed`)
+      // Many clients reach the longest period. The key may stay hot for two of them, a tenth of a phase at 20 ms.
+      assert.ok(cold!.attempted > (clients === 1 ? 0.95 : 0.89), `${cold!.attempted} attempted`)
+    })
+  }
+
+  for (const everyMs of [100, 400]) {
+    test(`${clients} at once: most reads are attempted if the key is written every ${everyMs} ms`, () => {
+      const rarely: Phase = (round) => (2 * round) % everyMs === 0
+      const [, fresh, , , , cooled] = run(2, clients, [rarely, rarely, everyOther(), rarely, rarely, rarely])
+      for (const { attempted } of [fresh!, cooled!]) assert.ok(attempted > 0.7, `${attempted} attempted`)
+    })
+  }
 }
 
 test.run()
