@@ -4,7 +4,8 @@ import { fromLatin1 } from '../../../../src/core/base/bytes.ts'
 import { TABLE } from '../../../../src/server/redis/commands/index.ts'
 import { LATEST_FORMAT } from '../../../../src/store/base/format.ts'
 import { Arguments, ReplyError } from '../../../../src/store/commands/handler/arguments.ts'
-import { takes } from '../../../../src/store/commands/handler/definition.ts'
+import { type CommandDefinition, takes } from '../../../../src/store/commands/handler/definition.ts'
+import type { BoundArguments } from '../../../../src/store/commands/handler/key-specs.ts'
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
 import type { Site } from '../../../support/sites/sites.ts'
 import { Failure } from '../applications/redis-client.ts'
@@ -65,16 +66,23 @@ function embedded({ runner: { requests, shared }, process }: Site, isOrdered: bo
     reads ? unlogged.call(encodeGroup([bytes]), { read }) : logged.call(encodeGroup([bytes]))
 }
 
-/** Encodes a call of a data command; null for any other command, or if its keys cannot be located. */
+/** Encodes a call of a data command; null as for {@link boundCall}. */
 function storeCommand(words: Words): StoreCommand | null {
+  const call = boundCall(words)
+  if (call === null) return null
+  const { data, bound } = call
+  const { keys, args, isWide } = bound
+  return { bytes: dataCommand(data.name, keys, args, 3, isWide), reads: !isWide && !data.changes(bound) }
+}
+
+/** Locates the keys in a call of a data command; null for any other command, or if they cannot be located. */
+export function boundCall(words: Words): { readonly data: CommandDefinition; readonly bound: BoundArguments } | null {
   const all = words.map(fromLatin1)
   const command = TABLE.lookUp(all, LATEST_FORMAT)
   if (command?.data == null || !takes(command, all.length)) return null
   const { data, isSubcommand } = command
   try {
-    const bound = data.bind(new Arguments(data.name, all.slice(isSubcommand ? 1 : 0)), 0)
-    const { keys, args, isWide } = bound
-    return { bytes: dataCommand(data.name, keys, args, 3, isWide), reads: !isWide && !data.changes(bound) }
+    return { data, bound: data.bind(new Arguments(data.name, all.slice(isSubcommand ? 1 : 0)), 0) }
   } catch (error) {
     if (error instanceof ReplyError) return null
     throw error

@@ -6,7 +6,7 @@ import { withSites } from '../../../support/sites/sites.ts'
 import { Failure } from '../applications/redis-client.ts'
 import { BY_DESIGN, CALLS, SETUP } from './calls.ts'
 import { CLIENT_KINDS } from './clients.ts'
-import { checkCost, MAX_ROUND_TRIPS } from './cost.ts'
+import { checkCost, checkPipelines, MAX_ROUND_TRIPS } from './cost.ts'
 
 const test = suite('the cost of pipelines')
 
@@ -23,6 +23,22 @@ for (const kind of CLIENT_KINDS) {
   const count = kind === 'Redis' ? undefined : 16
   test(`${kind} client: random pipelines stay within their bounds`, () => checkCost(freshSeed(), kind, count))
 }
+
+test('ordered embedded calls of several keys, each a group of its own, stay within their bounds', () =>
+  withSites(({ sites: [site], sleep }) => {
+    // A short pipeline repeats its namespaces in the footprint, and a long one uses up the margin of its instance.
+    const pipelines = ['move', 'copy', 'rename', 'del', 'sinterstore'].flatMap((name) =>
+      [1, 5, 40].map((length) => ({ calls: new Array(length).fill(CALLS.get(name)?.at(-1)), gap: 0 })),
+    )
+    return checkPipelines(site, sleep, 'ordered embedded', pipelines)
+  }))
+
+test('a single call stays within its bounds, also if it reserves the next slots', () =>
+  withSites(({ sites: [site], sleep }) => {
+    // The setup of each takes a slot too, so the reservations fall on either.
+    const pipeline = { calls: CALLS.get('set')?.slice(0, 1) ?? [], gap: 0 }
+    return checkPipelines(site, sleep, 'ordered embedded', new Array(20).fill(pipeline))
+  }))
 
 test('every command has a call that succeeds, and those that may cost more do', () =>
   withSites(async ({ sites: [site] }) => {
