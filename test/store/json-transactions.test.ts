@@ -61,7 +61,6 @@ const machine = jsonMachine({
     },
   },
   copy: { keys: () => ['{n}'], update: (tx: Tx) => tx.put('{n}copy', tx.get('{n}')) },
-  current: { keys: () => ['{p}'], view: (tx: View) => tx.get(tx.redis('hget', '{p}', 'current') ?? '{p}none') },
   large: { keys: () => ['n'], update: (tx: Tx) => `${tx.redis('incrby', 'n', 2n ** 60n + 1n)}` },
   times: {
     keys: () => ['t'],
@@ -168,24 +167,6 @@ for (const name of ['do', 'see'] as const) {
     assert.equal([...new Set(await cluster.replica(1).call(name, ['{c}'], ...gets))], [null])
   })
 }
-
-test('a due key that a view finds through a hash is expired first, also after another store has run', () => {
-  const [store, other] = [machine.create(), machine.create()]
-  const steps: Step[] = [
-    ['redis', 'hset', '{p}', 'current', '{p}1', ...Array.from({ length: 600 }, (_, i) => i)],
-    ['put', '{p}1', 1, { ttlMs: 1000 }],
-  ]
-  for (const [at, one] of [store, other].entries()) {
-    const [{ command }, result] = [jsonCall('do', [['{p}'], ...steps]), new ResultBuffer()]
-    one.hashing.setKey(at + 1, 7)
-    one.stamp(command, 0, command.length, () => 5000)
-    result.begin()
-    one.apply(command, 0, command.length, result)
-  }
-  const [{ command }, hash] = [jsonCall('current', []), store.stateHash()]
-  const counts = [5999, 6000].map((timeMs) => store.expiries.before(command, 0, command.length, timeMs).length)
-  assert.equal([counts, store.stateHash()], [[0, 1], hash])
-})
 
 test('below format 17, both kinds are unknown', () => {
   const store = machine.create()

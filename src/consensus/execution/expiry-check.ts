@@ -20,9 +20,9 @@ const FAILED: Halt = { reason: 'expiry', needed: 0 }
 const reader = new GroupReader()
 
 /** Whether a command of the valid group at `at` would see an entry that is due at `timeMs`. */
-export function seesDue(checks: ExpiryChecks, bytes: Uint8Array, at: number, timeMs: number, isLocal = false): boolean {
+export function seesDue(checks: ExpiryChecks, bytes: Uint8Array, at: number, timeMs: number): boolean {
   reader.reopen(bytes, at)
-  while (reader.next()) if (checks.hasDue(bytes, reader.commandStart, reader.commandEnd, timeMs, isLocal)) return true
+  while (reader.next()) if (checks.hasDue(bytes, reader.commandStart, reader.commandEnd, timeMs)) return true
   return false
 }
 

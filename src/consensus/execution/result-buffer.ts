@@ -132,6 +132,15 @@ export class ResultBuffer {
     this.excess = isMove ? { resource, needed, isMove } : { resource, needed }
   }
 
+  /** @internal Whether a read may see entries that have expired, as a stale one may. */
+  mayLag = true
+
+  /**
+   * @internal Set by a read that has no result, because it has found expired entries that it does not name: the command
+   * that the replica sends through the log in its place. See `KeyspaceSupport.repeatsReads`.
+   */
+  repeatAs: Uint8Array | null = null
+
   /** Whether this replica took the command, and is not replaying it. It is only for diagnostics. */
   isOwn = false
 
@@ -155,7 +164,7 @@ export class ResultBuffer {
     this.maxWork = maxWork
     this.work = 0
     this.isHalted = false
-    this.excess = null
+    this.excess = this.repeatAs = null
   }
 
   /** The total of {@link addWork}. */

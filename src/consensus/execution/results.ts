@@ -32,7 +32,8 @@ export const Status = {
   omitted: 4,
   /**
    * Applied, but the results of the instance exceed {@link MAX_INSTANCE_RESULT_BYTES}. Retry the request. Also used for
-   * a read that took longer than the others of its group, or that would have been out of order in it.
+   * a read that took longer than the others of its group, would have been out of order in it, or has
+   * found an expired entry. Within the replica, the result may then be its `ResultBuffer.repeatAs`.
    */
   crowded: 5,
   /** Applied by an earlier execution of the same request, whose result is no longer kept. There is no result. */
@@ -109,9 +110,11 @@ export class ResultWriter {
   /**
    * @param maxBytes the limit on the results of the group; the results of writes may exceed it
    * @param profiles the array to use for {@link profiles}
+   * @param mayLag see `ResultBuffer.mayLag`
    */
-  beginGroup(maxBytes = MAX_GROUP_RESULT_BYTES, profiles: unknown[] | null = null): void {
+  beginGroup(maxBytes = MAX_GROUP_RESULT_BYTES, profiles: unknown[] | null = null, mayLag = false): void {
     const out = this.#out
+    out.mayLag = mayLag
     this.profiles = profiles
     this.#maxGroupBytes = maxBytes
     out.begin()
@@ -195,7 +198,11 @@ export class ResultWriter {
       // The cost is at least the bytes of the result, including dropped ones up to the budget.
       work = Math.max(Math.min(out.written, budget), out.work)
       const lacking = out.excess?.resource
-      if (trial !== null && (lacking === undefined ? !out.fits : trial[lacking] < allowance[lacking])) {
+      if (out.repeatAs !== null) {
+        this.cancel()
+        // Only a read that is alone in its group is repeated.
+        this.#add(Status.crowded, this.#count === 0 ? out.repeatAs : NOTHING)
+      } else if (trial !== null && (lacking === undefined ? !out.fits : trial[lacking] < allowance[lacking])) {
         this.cancel()
         this.hasFailedTrial = true
       } else if (out.excess === null && !out.isHalted) this.end(Status.applied)
@@ -414,7 +421,7 @@ export function errorOf(
     [Status.gone]: [ErrorCode.resultGone, 'unknown', gone],
     [Status.failed]: [ErrorCode.badCommand, 'refused', failed],
     [Status.omitted]: [ErrorCode.tooLarge, here, 'the result is too large'],
-    [Status.crowded]: [ErrorCode.busy, here, 'the results of the batch exceed the size limit'],
+    [Status.crowded]: [ErrorCode.busy, here, 'the results of the batch are too large, or its keys keep expiring'],
     [Status.deferred]: [ErrorCode.busy, elsewhere, 'the command was not executed with those before it: retry'],
   }
   return new CommandError(...errors[status])

@@ -8,7 +8,8 @@ export interface CommandEvent {
   readonly name: string
   /**
    * `failed`: the function threw, or returned an invalid value. `exceeded`: the call needed more work, memory or room
-   * than this attempt had; the replica repeats it with more, or refuses it. Only `done` changes anything.
+   * than this attempt had, or is a view that has found an expired key; the replica repeats it, or refuses it. Only
+   * `done` changes anything.
    */
   readonly outcome: keyof CallCounts
   /** When the execution started, in ms since 1970 on the clock of this process. */

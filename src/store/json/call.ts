@@ -7,7 +7,8 @@ import { jsonText } from './text.ts'
 // The encoding of the calls of JSON commands, for replicas and clients.
 //
 // A command is: u8 0, which starts no other command of the store and no query; u64 time in ms since 1970, which the
-// replica fills in (0 if it does not know the agreed time); and `[name, arguments]` as JSON text.
+// replica fills in (0 if it does not know the agreed time); and `[name, arguments]` as JSON text. A replica
+// that repeats a view adds a third element, the keys that it names (view-expiries.ts).
 //
 // A successful result is u8 0 (255 for a read-only command), followed by the returned value as JSON text (empty for
 // undefined). A failed result is the index of an error code, followed by the error message and by the `code` of
@@ -39,11 +40,25 @@ const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
 /** Builds a call. Throws an `EpaxosError` with code `bad_command` if the arguments cannot be represented as JSON. */
 export function jsonCall<Result>(name: string | null, args: readonly unknown[]): Call<Result> {
-  const given = givenArguments(args)
-  const text = encoder.encode(`[${JSON.stringify(name)},${jsonText(given, `${name ?? 'timer'}: arguments`)}]`)
+  const given = jsonText(givenArguments(args), `${name ?? 'timer'}: arguments`)
+  return {
+    command: commandOf(`[${JSON.stringify(name)},${given}]`),
+    parse: (result) => parseResult<Result>(result, name ?? ''),
+  }
+}
+
+/** Builds a stamped call from parsed arguments. */
+export function encodeCall({ name, args, named }: SentCall, stampMs: number): Uint8Array {
+  const command = commandOf(JSON.stringify([name, args, named]))
+  writeTime(command, 0, stampMs)
+  return command
+}
+
+function commandOf(json: string): Uint8Array {
+  const text = encoder.encode(json)
   const command = new Uint8Array(TEXT_AT + text.length)
   command.set(text, TEXT_AT)
-  return { command, parse: (result) => parseResult<Result>(result, name ?? '') }
+  return command
 }
 
 /** Trailing undefined arguments count as omitted. */
@@ -54,12 +69,14 @@ export function givenArguments(args: readonly unknown[]): readonly unknown[] {
 export interface SentCall {
   readonly name: string
   readonly args: unknown[]
+  /** The undeclared keys that a repeated view names, with one character per byte. It is not validated. */
+  readonly named?: unknown
 }
 
 /** Parses the call `bytes[start, end)`; null if it is malformed. */
 export function readCall(bytes: Uint8Array, start: number, end: number): SentCall | null {
-  const [name, args] = readArray(bytes, start, end)
-  return typeof name === 'string' && Array.isArray(args) ? { name, args } : null
+  const [name, args, named] = readArray(bytes, start, end)
+  return typeof name === 'string' && Array.isArray(args) ? { name, args, named } : null
 }
 
 /** Parses the text of a call; empty if it is no array. */

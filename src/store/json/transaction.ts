@@ -85,7 +85,8 @@ export class Transaction implements Tx {
         const returned = 'view' in command ? command.view(tx, ...args) : command.update(tx, ...args)
         assertSynchronous(returned)
         result = bytesOf(returned, 'result')
-        return true
+        // A view may have removed due keys on trial.
+        return !tx.#isView
       } finally {
         tx.#close()
       }

@@ -68,7 +68,7 @@ export class Applier {
     } finally {
       meter.end()
       if (isProfiled) this.#profiler.end(result, allowance)
-      if (observer.name !== null) observer.end(result.isOwn, result.excess !== null)
+      if (observer.name !== null) observer.end(result.isOwn, result.excess !== null || result.repeatAs !== null)
     }
     // Work is charged before it is done, so what exceeded the allowance was not done.
     result.addWork(Math.min(meter.work, allowance.work))

@@ -8,7 +8,7 @@ import { expireFields } from './field-times.ts'
 import type { Keyspace } from './keyspace.ts'
 
 /** The earliest expiry time of any key or field, without the reserved keys; infinity if there is none. */
-function nextDeadline({ records, collections }: Keyspace): number {
+export function nextDeadline({ records, collections }: Keyspace): number {
   return Math.min(records.expiries.nextMs, collections.nextExpiryMs)
 }
 

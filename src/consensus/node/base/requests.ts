@@ -109,6 +109,8 @@ export interface Requester {
   readonly profiles?: unknown[]
   /** Set by the replica: when a group that waits for a change of epoch arrived, in ms. Its timeout runs from then. */
   readonly sinceMs?: number
+  /** Set by the replica: the group is a `ResultBuffer.repeatAs`, and keeps its stamp. */
+  readonly isRepeat?: boolean
   /** On a follower: how its client has authenticated. Without it, nothing is forwarded. */
   readonly login?: Login
 }

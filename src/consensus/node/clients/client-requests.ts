@@ -32,6 +32,7 @@ import type { ChangeWait } from './change-wait.ts'
 import { probedLate } from './reads/read-groups.ts'
 import type { Freshness } from './reads/readiness.ts'
 import type { Reads } from './reads/reads.ts'
+import { withRepeats } from './reads/repeats.ts'
 import type { StaleReads } from './reads/stale-reads.ts'
 import type { AgreedTime } from './time/agreed-time.ts'
 import type { Expiries } from './time/expiries.ts'
@@ -103,6 +104,8 @@ export class ClientRequests {
     },
   )
   #serving: ServingParts | null = null
+  /** See `KeyspaceSupport.repeatsReads`. */
+  #repeatsReads = false
 
   constructor(replica: Availability, clock: Clock, change: ChangeWait) {
     this.#replica = replica
@@ -113,6 +116,7 @@ export class ClientRequests {
   /** Routes requests to the member of a new epoch from now on. */
   begin(serving: ServingParts): void {
     this.#serving = serving
+    this.#repeatsReads = serving.options.machine.keyspace?.repeatsReads === true
   }
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
@@ -133,8 +137,20 @@ export class ClientRequests {
     // A watch costs nothing while it waits, so it is charged only for its results.
     const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
     const charge = requester.account?.flow.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
-    this.#admit(group, mode, this.responses.counted(respond, charge), min, requester, isWatching)
+    const counted = this.responses.counted(respond, charge)
+    const mayRepeat = this.#repeatsReads && !isWatching && mode !== 'stale'
+    this.#admit(
+      group,
+      mode,
+      mayRepeat ? withRepeats(counted, requester, this.#repeat) : counted,
+      min,
+      requester,
+      isWatching,
+    )
   }
+
+  readonly #repeat = (group: Uint8Array, respond: Respond, requester: Requester): void =>
+    this.#admit(group, 'log', respond, '', requester, false)
 
   #admit(
     group: Uint8Array,
@@ -288,7 +304,8 @@ export class ClientRequests {
     const { sinceMs = nowMs } = requester
     if (mayBypassLog && to.reads.submit(group, sinceMs, null, respond, mode !== 'linearizable', requester)) return
     if (requester.onlyReads === true) assertOnlyReads(group, to.options.machine)
-    to.proposals.submit(group, nowMs, respond, requester, sinceMs + to.options.requestTimeoutMs)
+    const origin = requester.isRepeat === true ? 'carried' : 'client'
+    to.proposals.submit(group, nowMs, respond, requester, sinceMs + to.options.requestTimeoutMs, origin)
   }
 }
 

@@ -5,7 +5,14 @@ import type { World } from '../cluster/world.ts'
 import { Violation } from './violation.ts'
 
 /** The members of a machine that are passed on as they are, with everything below them. None is replicated state. */
-const UNWATCHED = new Set(['versioning', 'lifecycle', 'watches.changed', 'keyspace.kind', 'keyspace.callCounts'])
+const UNWATCHED = new Set([
+  'versioning',
+  'lifecycle',
+  'watches.changed',
+  'keyspace.kind',
+  'keyspace.callCounts',
+  'keyspace.repeatsReads',
+])
 
 /** The methods that need no state. Any other member counts as a read, including one that is added later. */
 const STATELESS = new Set([

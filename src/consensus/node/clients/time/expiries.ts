@@ -220,7 +220,7 @@ export class Expiries implements TurnPart {
     const [passedMs, nowMs] = [time.passed(), clock.now()]
     const expiredMs = Math.min(checks.expiredUntilMs, this.#withExpired(passedMs))
     const timeMs = Math.max(Math.floor(passedMs - (nowMs - group.sinceMs)), expiredMs)
-    if (nextMs > timeMs || !seesDue(checks, group.bytes, 0, timeMs, true)) return false
+    if (nextMs > timeMs || !seesDue(checks, group.bytes, 0, timeMs)) return false
     repeatInLog(group, this.#options)
     return true
   }

@@ -111,9 +111,9 @@ export class Proposals implements TurnPart {
    * applied. Otherwise `respond` is called exactly once, later.
    *
    * @param deadlineMs when the outcome is reported as unknown; by default after the request timeout
-   * @param origin `due`: the group contains expiries, and comes from no client. `carried`: the previous epoch has
-   * stamped it, and it keeps that time, because this epoch may not know the agreed time yet. `timers`: it is like that
-   * of a client, but has a batch of its own
+   * @param origin `due`: the group contains expiries, and comes from no client. `carried`: it keeps its stamp,
+   * because it repeats a read, or comes from the previous epoch and this one may not know the agreed time yet.
+   * `timers`: it is like that of a client, but has a batch of its own
    */
   submit(
     group: Uint8Array,

@@ -1,0 +1,45 @@
+import { encodeGroup } from '../../../execution/groups.ts'
+import { NOTHING, ResultReader, ResultWriter, Status } from '../../../execution/results.ts'
+import { type Requester, type Respond, refusalBy } from '../../base/requests.ts'
+
+/** A read that is repeated this often without a result gets the status `crowded`. */
+const MAX_REPEATS = 16
+
+/** Submits a group to the log. */
+type Submit = (group: Uint8Array, respond: Respond, requester: Requester) => void
+
+/**
+ * Wraps the callback of a group whose reads may set `ResultBuffer.repeatAs`. A read that is alone in its group is
+ * repeated as that command. Others get the status `crowded`, so their clients send them again, alone.
+ */
+export function withRepeats(respond: Respond, requester: Requester, submit: Submit, left = MAX_REPEATS): Respond {
+  return (response) => {
+    if (response.outcome !== 'done') return respond(response)
+    const reader = new ResultReader(response.results)
+    let isRepeated = false
+    while (!isRepeated && reader.next()) isRepeated = reader.status === Status.crowded && reader.result.length > 0
+    if (!isRepeated) return respond(response)
+    const crowded = { outcome: 'done', results: withoutCommands(response.results) } as const
+    if (reader.count > 1 || left === 0) return respond(crowded)
+    // In a stream, the read has used its number. After a refusal, its client would give that to another command.
+    const onResponse: Respond = (next) => respond(next.outcome === 'done' || !requester.stream ? next : crowded)
+    let group: Uint8Array
+    try {
+      group = encodeGroup([reader.result])
+    } catch (error) {
+      return onResponse(refusalBy(error))
+    }
+    const outside = { ...requester, stream: undefined, isRepeat: true }
+    submit(group, withRepeats(onResponse, outside, submit, left - 1), outside)
+  }
+}
+
+/** The commands may name keys that the client must not know of. */
+function withoutCommands(results: Uint8Array): Uint8Array {
+  const [reader, writer] = [new ResultReader(results), new ResultWriter()]
+  writer.beginGroup()
+  while (reader.next())
+    writer.add(reader.status, reader.status === Status.crowded ? NOTHING : reader.result, Number.POSITIVE_INFINITY)
+  writer.endGroup()
+  return writer.take()
+}
