@@ -126,6 +126,16 @@ test('a transaction sees its own changes, and shares keys and time with Redis co
   assert.is(await db.call('times'), 0)
 })
 
+test('calls of the same ms draw different random members', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1 })
+  const replica = cluster.replica(0)
+  await replica.call('do', ['s'], ['redis', 'sadd', 's', 'a', 'b', 'c'])
+  for (const name of ['do', 'see'] as const) {
+    const calls = Array.from({ length: 100 }, () => replica.call(name, ['s'], ['redis', 'srandmember', 's']))
+    assert.is(new Set((await Promise.all(calls)).flat()).size, 3, name)
+  }
+})
+
 test('no number is rounded unnoticed', async () => {
   await using cluster = await testCluster({ machine, replicas: 1 })
   const replica = cluster.replica(0)

@@ -51,15 +51,15 @@ const machine = jsonMachine({
 })
 
 /** A cluster in which the keys of `{c}` have just expired, and most of them are still stored. */
-async function lagging(options: { readonly maxCommandWorkMs?: number } = {}) {
+async function lagging(options: { readonly maxCommandWorkMs?: number; readonly followers?: number } = {}) {
   const cluster = await testCluster({ machine, ...options })
   const atMs = cluster.now + 1000
   await Promise.all([...'abcd'].map((tag) => cluster.replica(0).call('fill', tag, atMs, 0)))
-  await cluster.replica(0).put('{c}large', JSON.stringify('x'.repeat(1e6)))
+  const filledBytes = cluster.replica(0).metrics().liveBytes as number
   const expire = async () => {
     await cluster.advance(atMs - cluster.now)
     while ((await cluster.replica(1).get(`{c}${KEYS - 1}`)) !== null) await cluster.advance(1)
-    assert.ok(cluster.replica(1).machine.size > 2 * KEYS, 'most keys are still stored')
+    assert.ok((cluster.replica(1).metrics().liveBytes as number) > 0.7 * filledBytes, 'most keys are still stored')
   }
   return Object.assign(cluster, { atMs, expire })
 }
@@ -69,6 +69,7 @@ const ABSENT = new Array(20).fill(null)
 for (const name of ['byChance', 'byTime', 'costly'] as const) {
   test(`are absent for the view ${name}`, async () => {
     await using cluster = await lagging({ maxCommandWorkMs: 5000 })
+    if (name === 'costly') await cluster.replica(0).put('{c}large', JSON.stringify('x'.repeat(1e6)))
     await cluster.expire()
     assert.equal(await cluster.replica(1).call(name), ABSENT)
   })
@@ -88,6 +89,13 @@ test('are all absent although one attempt cannot name them all', async () => {
   await using cluster = await lagging()
   await cluster.expire()
   assert.equal((await cluster.replica(1).call('present')).present, [])
+})
+
+test('are absent for the client of a follower, in a read-only cluster', async () => {
+  await using cluster = await lagging({ followers: 1 })
+  await cluster.replica(0).change({ kind: 'writes', isReadOnly: true })
+  await cluster.expire()
+  assert.equal(await cluster.replica(3).call('byChance'), ABSENT)
 })
 
 test('include one that only Redis commands can name', async () => {

@@ -1,20 +1,22 @@
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
-import { readU64, writeU64 } from '../../core/base/bytes.ts'
+import { readU16, readU32, writeU16, writeU64 } from '../../core/base/bytes.ts'
 import { CallError, CommandError, EpaxosError, ErrorCode, isOutOfMemory } from '../../core/base/errors.ts'
 import type { Call } from '../encoding/calls.ts'
 import { jsonText } from './text.ts'
 
 // The encoding of the calls of JSON commands, for replicas and clients.
 //
-// A command is: u8 0, which starts no other command of the store and no query; u64 time in ms since 1970, which the
-// replica fills in (0 if it does not know the agreed time); and `[name, arguments]` as JSON text. A replica
-// that repeats a view adds a third element, the keys that it names (view-expiries.ts).
+// A command is: u8 0, which starts no other command of the store and no query; the stamp; and `[name, arguments]` as
+// JSON text. A replica that repeats a view adds a third element, the keys that it names (view-expiries.ts). The replica
+// fills in the stamp: u48 time in ms since 1970 (0 if it does not know the agreed time), and u16 seed (0 below format
+// 17), so that the calls of one ms draw different random members.
 //
 // A successful result is u8 0 (255 for a read-only command), followed by the returned value as JSON text (empty for
 // undefined). A failed result is the index of an error code, followed by the error message and by the `code` of
 // the thrown error. Both are padded with zeros.
 
 const TIME_AT = 1
+const SEED_AT = 7
 export const TEXT_AT = 9
 
 const DONE = 0
@@ -48,9 +50,9 @@ export function jsonCall<Result>(name: string | null, args: readonly unknown[]):
 }
 
 /** Builds a stamped call from parsed arguments. */
-export function encodeCall({ name, args, named }: SentCall, stampMs: number): Uint8Array {
+export function encodeCall({ name, args, named }: SentCall, stamp: Stamp): Uint8Array {
   const command = commandOf(JSON.stringify([name, args, named]))
-  writeTime(command, 0, stampMs)
+  writeStamp(command, 0, stamp)
   return command
 }
 
@@ -90,13 +92,22 @@ export function readArray(bytes: Uint8Array, start: number, end: number): readon
   return []
 }
 
-/** The time of a command; 0 if the replica did not know the agreed time. */
-export function timeOf(bytes: Uint8Array, start: number): number {
-  return readU64(bytes, start + TIME_AT)
+/** What a replica writes into a call. */
+export interface Stamp {
+  /** In ms since 1970; 0 if the replica did not know the agreed time. */
+  readonly stampMs: number
+  /** Only its low 16 bits are kept. */
+  readonly seed: number
 }
 
-export function writeTime(bytes: Uint8Array, start: number, timeMs: number): void {
-  writeU64(bytes, start + TIME_AT, timeMs)
+export function stampOf(bytes: Uint8Array, start: number): Stamp {
+  const stampMs = readU32(bytes, start + TIME_AT) + 2 ** 32 * readU16(bytes, start + TIME_AT + 4)
+  return { stampMs, seed: readU16(bytes, start + SEED_AT) }
+}
+
+export function writeStamp(bytes: Uint8Array, start: number, { stampMs, seed }: Stamp): void {
+  writeU64(bytes, start + TIME_AT, stampMs)
+  writeU16(bytes, start + SEED_AT, seed)
 }
 
 /** @param text the returned value as JSON; empty for undefined */

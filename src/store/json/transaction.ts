@@ -14,7 +14,7 @@ import { ReplyReader } from '../encoding/reply-reader.ts'
 import { isReserved } from '../encoding/reserved-keys.ts'
 import { commandTime } from '../keyspace/due-keys.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
-import { givenArguments, type SentCall } from './call.ts'
+import { givenArguments, type SentCall, type Stamp } from './call.ts'
 import { unknownTime } from './context.ts'
 import { appendEvent } from './feeds.ts'
 import {
@@ -38,12 +38,10 @@ const ACCESS_WORK = 1500
 
 const commands = new Map(DEFINITIONS.filter(({ flags }) => !flags.includes('internal')).map((one) => [one.name, one]))
 
-export interface TransactionOptions {
+export interface TransactionOptions extends Stamp {
   readonly keyspace: Keyspace
   /** The keys that the call has declared. */
   readonly keys: readonly Uint8Array[]
-  /** The stamp of the call, in ms since 1970; 0 if its replica did not know the agreed time. */
-  readonly stampMs: number
   /** Returns the time that `agreedTime` does. */
   readonly clock: () => number
   /** Called before each access to a key that is not reserved. */
@@ -191,7 +189,7 @@ export class Transaction implements Tx {
     const { keys, args, isWide } = definition.bind(new Arguments(name, [EMPTY, ...given]), 0)
     if (isWide) throw bad(`${name} accesses keys that are not declared`)
     for (const key of keys) this.#reach(key, definition.isWrite)
-    const seed = [nowMs >>> 0, ++this.#count] as const
+    const seed = [nowMs >>> 0, ((this.#options.seed << 16) + ++this.#count) >>> 0] as const
     const script = new CallTime(clock, this.#isView)
     const command = {
       definition,

@@ -4,7 +4,7 @@ import { EpaxosError } from '../../core/base/errors.ts'
 import { hashed } from '../../core/engine/footprint.ts'
 import { utf8 } from '../encoding/calls.ts'
 import { hashOrder } from '../encoding/namespaces.ts'
-import { timeOf, writeTime } from '../json/call.ts'
+import { stampOf, writeStamp } from '../json/call.ts'
 import type { JsonCalls } from '../json/json-calls.ts'
 import { isTimerCall, readTimerCall, splitTimer, timerCall } from '../json/timer-commands.ts'
 import { MAX_REASON_LENGTH } from '../json/timer-table.ts'
@@ -81,7 +81,7 @@ export class StoreTimers implements MachineTimers {
     const timer = readTimerCall(bytes, start, end)
     if (timer?.action !== 'fire') return null
     const { command } = timerCall('fail', timer.name, timer.text, 'its batch was skipped because of a poison command')
-    writeTime(command, 0, timeOf(bytes, start))
+    writeStamp(command, 0, stampOf(bytes, start))
     return command
   }
 }

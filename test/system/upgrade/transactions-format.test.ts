@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import type { ExpiryChecks } from '../../../src/consensus/execution/machine.ts'
 import type { ClusterVersion } from '../../../src/core/protocol/cluster-version.ts'
 import { dataCommand } from '../../../src/store/encoding/data-command.ts'
-import { jsonCall } from '../../../src/store/json/call.ts'
+import { encodeCall, jsonCall } from '../../../src/store/json/call.ts'
 import { agreedTime } from '../../../src/store/json/context.ts'
 import { type TimerAction, timerCall } from '../../../src/store/json/timer-commands.ts'
 import { STEP_COMMANDS, type Step } from '../../store/transaction-steps.ts'
@@ -57,6 +57,14 @@ const CASES: Readonly<Record<string, readonly Uint8Array[]>> = {
     ...each(['redis', 'SADD', 's{a}', 1, 2, 3, 4, 5], ['redis', 'spop', 's{a}', 2], ['redis', 'smembers', 's{a}']),
     ...each(['redis', 'xadd', 'x{a}', '*', 'f', 'v'], ['redis', 'xinfo', 'groups', 'x{a}'], ['redis', 'get', 's{a}']),
     ...each(['redis', 'dbsize'], ['redis', 'none'], ['redis', 'get'], ['redis', 'copy', 's{a}', 'other']),
+  ],
+  'the keys that a view names': [
+    update(['put', 'x{a}', 1, { ttlMs: 9000 }], ['put', 'plain', 1, { ttlMs: 9000 }]),
+    ...['see', 'do'].flatMap((name) =>
+      [['x{a}', 'plain', 1], new Array(1025).fill('x{a}')].map((named) =>
+        encodeCall({ name, args: [['{a}']], named }, { stampMs: 0, seed: 0 }),
+      ),
+    ),
   ],
   'schedule and cancel': [
     ...each(['schedule', '{a}t', 1, 'add'], ['schedule', 'plain', 2, 'add', 1], ['cancel', '{a}t'], ['cancel', '{a}t']),
