@@ -355,6 +355,46 @@ export const RECURRING: readonly Recurring[] = [
     repeat: (cluster, n) => cluster.call('useInProcessClient', n % 3),
   },
   {
+    name: 'a timer that runs, one that fails, and one that is deleted',
+    counts: { clients: 12 },
+    lanes: 12,
+    repeat: (cluster, n) =>
+      cluster.withClient(n % 3, { secret: SECRET }, async (client) => {
+        const prefix = `{t}${unique(n)}`
+        const pending = async () => (await Array.fromAsync(client.timers({ prefix, failed: false }))).length
+        await client.call('schedule', prefix)
+        await until(async () => (await pending()) === 1, 'the due timers to end')
+        const deleted = ['runs', 'fails', 'waits'].map((name) => client.deleteTimer(prefix + name))
+        assert.equal(await Promise.all(deleted), [false, true, true])
+      }),
+  },
+  {
+    name: 'an event of a feed, which is trimmed',
+    counts: { clients: 12 },
+    lanes: 12,
+    repeat: (cluster, n) =>
+      cluster.withClient(n % 3, { secret: SECRET }, async (client) => {
+        await client.call('append', 'feed')
+        await client.feed('feed').trim(await client.feed('feed').end())
+      }),
+  },
+  {
+    name: 'a feed that is followed: until a break, until its client closes, and never',
+    counts: { reads: 12 },
+    lanes: 12,
+    repeat: (cluster, n) =>
+      cluster.withClient(n % 3, { secret: SECRET, session: false }, async (client) => {
+        const feed = client.feed('feed')
+        // Further writes would fill the cache of the watches.
+        if ((await feed.last(1)).length === 0) await client.call('append', 'feed')
+        for await (const _ of feed.follow()) break
+        const waiting = feed.follow({ after: await feed.end() })
+        void Promise.allSettled([waiting.next()])
+        await feed.last(1)
+        feed.follow()
+      }),
+  },
+  {
     name: 'a follower that comes and goes',
     counts: { followers: 6 },
     lanes: 6,

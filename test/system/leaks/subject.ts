@@ -9,6 +9,7 @@ import { join } from 'node:path'
 import { connect, KeyValueStore, Replica, type ReplicaOptions, serveClients, serveRedis } from '../../../src/index.ts'
 import { Code, item, WRITES_KEY } from '../../../src/store/encoding/commands.ts'
 import { until } from '../../support/until.ts'
+import { COMMANDS } from './commands.ts'
 import type { Sample } from './level.ts'
 import { measure } from './measure.ts'
 
@@ -25,7 +26,7 @@ const setup: Setup = JSON.parse(process.argv[2] as string)
 
 async function open(id: number) {
   const { options, clientPort, redisPort } = setup.replicas[id] as Setup['replicas'][number]
-  const machine = new KeyValueStore()
+  const machine = new KeyValueStore({ commands: COMMANDS })
   const replica = await Replica.open({
     ...options,
     machine,
@@ -87,7 +88,7 @@ const ACTIONS = {
     const { options, clientPort } = setup.replicas[id] as Setup['replicas'][number]
     const { secret, followerSecret = '', requestTimeoutMs = 2000 } = options
     const follow = [`http://127.0.0.1:${clientPort}`]
-    const machine = new KeyValueStore()
+    const machine = new KeyValueStore({ commands: COMMANDS })
     await using follower = await Replica.open({ follow, machine, secret, followerSecret, requestTimeoutMs })
     await follower.ready()
     await follower.delete('key')
