@@ -32,8 +32,8 @@ export const Status = {
   omitted: 4,
   /**
    * Applied, but the results of the instance exceed {@link MAX_INSTANCE_RESULT_BYTES}. Retry the request. Also used for
-   * a read that took longer than the others of its group, would have been out of order in it, or has
-   * found an expired entry. Within the replica, the result may then be its `ResultBuffer.repeatAs`.
+   * a read that took longer than the others of its group, would have been out of order in it, or has found an expired
+   * entry.
    */
   crowded: 5,
   /** Applied by an earlier execution of the same request, whose result is no longer kept. There is no result. */
@@ -200,7 +200,7 @@ export class ResultWriter {
       const lacking = out.excess?.resource
       if (out.repeatAs !== null) {
         this.cancel()
-        // Only a read that is alone in its group is repeated.
+        // `withRepeats` takes the command out again. It repeats only a read that is alone in its group.
         this.#add(Status.crowded, this.#count === 0 ? out.repeatAs : NOTHING)
       } else if (trial !== null && (lacking === undefined ? !out.fits : trial[lacking] < allowance[lacking])) {
         this.cancel()
