@@ -17,7 +17,7 @@ type Route = Readonly<{ source: Ask; read: Ask; write: Ask; replace: boolean }>
 /** What was read of a key on one side. */
 interface Summary {
   readonly digest: Digest
-  /** Whether the key came in one piece, so that a concurrent write cannot have torn it. */
+  /** Whether the key came in one piece and kept its TTL meanwhile, so that a concurrent write cannot have torn it. */
   readonly isAtomic: boolean
   /** The key expires between these times, by `performance.now()`; they are infinite if it has no TTL. */
   readonly minExpiryMs: number
@@ -43,11 +43,8 @@ export async function copyKey(route: Route, key: Buffer, from: Stat, to?: Stat):
   const wasMissing = to?.type === 'none'
   const written = await transfer(route, key, from, replace && !wasMissing)
   if (written === 'differs' && wasMissing) return await copyKey(route, key, from)
-  if (written === null || written === 'differs') return written
-  const reread = written.isAtomic ? written : read(source, key)
-  const [original, copy] = await Promise.all([reread, read(route.read, key, from)])
-  if (!isEqual(written, original)) return 'changed'
-  if (!isEqual(written, copy)) return 'inexact'
+  if (written === null || typeof written === 'string') return written
+  if (!isEqual(written, await read(route.read, key, from))) return 'inexact'
   return present === null ? 'copied' : 'replaced'
 }
 
@@ -65,6 +62,8 @@ async function read(
   if (type === 'none') return null
   const digest = new Digest()
   let [pieceCount, itemCount] = [0, 0]
+  // Only a copy needs it. It travels with the first piece, and an error recurs below.
+  const firstTtl = onPiece && ask(['PTTL', key]).catch(() => null)
   try {
     const reader = READERS.get(type)
     if (reader === undefined) throw new ReplyError(`unsupported type ${type}`)
@@ -83,7 +82,13 @@ async function read(
   const ttlMs = (await ask(['PTTL', key])) as number
   const leftMs = ttlMs === NO_TTL ? Number.POSITIVE_INFINITY : ttlMs
   if (itemCount === 0 || leftMs <= 0) return null
-  return { digest, isAtomic: pieceCount === 1, minExpiryMs: askedMs + leftMs, maxExpiryMs: performance.now() + leftMs }
+  const isAtomic = pieceCount === 1 && isSameTtl(Number(await firstTtl), ttlMs)
+  return { digest, isAtomic, minExpiryMs: askedMs + leftMs, maxExpiryMs: performance.now() + leftMs }
+}
+
+/** Compares two replies of `PTTL`. */
+function isSameTtl(one: number, other: number): boolean {
+  return one > 0 && other > 0 ? Math.abs(one - other) <= EXPIRY_TOLERANCE_MS : one === other
 }
 
 /** Whether the whole key expires within the tolerance, so that it may be gone on only one side. */
@@ -103,13 +108,20 @@ function isEqual(one: Summary, other: Summary | null): boolean {
 
 /**
  * Copies a key, which appears atomically in the target, and resolves with what was read. Resolves with `differs` if a
- * client has created the key meanwhile and it must stay, and with null if it has expired meanwhile.
+ * client has created the key meanwhile and it must stay, with `changed` if the copy may mix two states of the source,
+ * and with null if it has expired meanwhile. In these cases the target keeps what it had.
  */
-async function transfer(route: Route, key: Buffer, from: Stat, replace: boolean): Promise<Summary | 'differs' | null> {
+async function transfer(
+  route: Route,
+  key: Buffer,
+  from: Stat,
+  replace: boolean,
+): Promise<Summary | 'differs' | 'changed' | null> {
   const draft = new Draft(route.write, key)
   try {
     const summary = await read(route.source, key, from, (items) => draft.append(items))
     if (summary === null) return null
+    if (!summary.isAtomic && !isEqual(summary, await read(route.source, key))) return 'changed'
     if (!(await draft.finish(Number.isFinite(summary.maxExpiryMs)))) {
       if (isExpiring(summary)) return null
       throw new ReplyError('the unfinished copy was deleted')

@@ -17,7 +17,7 @@ const OUTCOMES = {
   same: 'equal',
   replaced: 'replaced',
   differs: 'differ; --replace overwrites them',
-  changed: 'changed while they were copied; --replace overwrites them',
+  changed: 'changed while they were read, so not copied; run it again',
   inexact: 'written, but read back differently',
   removed: 'deleted from the target',
   extra: 'only in the target; --delete removes them',

@@ -253,14 +253,29 @@ withRedis('many sparse bitmaps are exported a few at a time', async () => {
   assert.ok(inFlight === 0 && most > 0 && most <= 8, `${most} at once`)
 })
 
-withRedis('a list that changes between two pieces is reported, and one that is deleted is not copied', async () => {
+withRedis(
+  'a list that changes between two pieces is reported, and is not copied, like one that is deleted',
+  async () => {
+    const copy = await startRedis()
+    const during = (line: string) => before(copy.port, 'RPUSH', () => converse(server.port, [line]))
+    await converse(server.port, [`rpush queue ${Array.from({ length: 300 }, (_, i) => i).join(' ')}`])
+    await assertRun(exporting(await during('lpop queue')), 1, /^1 keys +changed while/)
+    assert.is(await ask(copy, 'dbsize'), ':0\r\n')
+    await ask(copy, 'rpush queue earlier')
+    await assertRun([...exporting(await during('lpop queue')), '--replace'], 1, /^1 keys +changed while/)
+    assert.is(await ask(copy, 'lrange queue 0 -1'), '*1\r\n$7\r\nearlier\r\n')
+    await ask(copy, 'flushall')
+    await assertRun(exporting(await during('del queue')), 0, /^0 keys +copied\n$/)
+    assert.is(await ask(copy, 'dbsize'), ':0\r\n')
+  },
+)
+
+withRedis('a value is never copied with the TTL of the value that replaces it', async () => {
   const copy = await startRedis()
-  const during = (line: string) => before(copy.port, 'RPUSH', () => converse(server.port, [line]))
-  await converse(server.port, [`rpush queue ${Array.from({ length: 300 }, (_, i) => i).join(' ')}`])
-  await assertRun(exporting(await during('lpop queue')), 1, /^1 keys +changed while/)
-  await ask(copy, 'flushall')
-  await assertRun(exporting(await during('del queue')), 0, /^0 keys +copied\n$/)
-  assert.is(await ask(copy, 'dbsize'), ':0\r\n')
+  await converse(server.port, ['set token old ex 1000'])
+  const from = await before(server.port, 'PTTL', () => converse(server.port, ['set token new']))
+  await assertRun(['export', urlOf(copy.port), '--from', urlOf(from)], 0, /^1 keys +copied\n$/)
+  assert.equal([await ask(copy, 'get token'), await ask(copy, 'ttl token')], ['$3\r\nnew\r\n', ':-1\r\n'])
 })
 
 withRedis('keys without a Redis name, and pending entries beyond the last ID, are not dropped silently', async () => {
