@@ -8,6 +8,7 @@ const MISTAKES: readonly (readonly [pattern: RegExp, cause: string])[] = [
   [/\p{Cc}/u, 'contains a control character, such as the carriage return of a Windows line ending: remove it'],
   [/^\s|\s$/, 'starts or ends with whitespace: remove it'],
   [/^~(\/|$)/, 'starts with ~, which only a shell expands: write the full path'],
+  [/^\$[{a-z_]/i, 'starts with a variable, which only a shell expands: write the full path'],
 ]
 
 /**

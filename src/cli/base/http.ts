@@ -312,10 +312,13 @@ export const clientFlags = {
   timeoutMs: integer('MS', 'response timeout', [1, 3_600_000], 10_000),
 } as const
 
-/** Resolves the settings into a {@link Target}. Throws an `EpaxosError` with code `configuration`. */
+/**
+ * Resolves the settings into a {@link Target}. Throws an `EpaxosError` with code `configuration`. `password` is the
+ * secret without the user, since its file may be a pipe, which can be read only once.
+ */
 export function targetOf(
   given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>,
-): Target & { urls: string[] } {
+): Target & { urls: string[]; password: string | undefined } {
   const { tlsCa, user, timeoutMs } = given.settings
   // The list may have been split within a password, so a login is refused before any other part is shown.
   for (const text of given.settings.url) if (text.includes('@')) httpUrl(text)
@@ -326,7 +329,7 @@ export function targetOf(
   if (user !== undefined && known === undefined)
     throw configurationError('--user needs a password: --secret-file, EPAXOS_SECRET')
   const secret = user === undefined ? known : `${user}:${known}`
-  return { url, urls, timeoutMs, ...defined({ secret }), ...caFor(urls, tlsCa) }
+  return { url, urls, timeoutMs, password: known, ...defined({ secret }), ...caFor(urls, tlsCa) }
 }
 
 function httpUrl(text: string): string {

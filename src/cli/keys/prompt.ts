@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { VERSION } from '../../consensus/base/version.ts'
 import type { CliCommand } from '../base/command.ts'
 import { ask, jsonOf, type Target, targetOf } from '../base/http.ts'
-import { configurationError, flagName, type ParsedInput, readSecret, variableName } from '../base/settings.ts'
+import { configurationError, flagName, type ParsedInput, variableName } from '../base/settings.ts'
 import type { prompt } from '../definitions/client-commands.ts'
 
 const PROGRAM = fileURLToPath(new URL('./main.js', import.meta.url))
@@ -36,7 +36,7 @@ export async function runPrompt(given: ParsedInput<typeof prompt.flags>, command
   if (!process.stdin.isTTY)
     throw configurationError('the prompt requires a terminal; in scripts, run each command separately')
   const target = targetOf(given)
-  exportSettings(given)
+  exportSettings(given, target.password)
   const lines = createInterface({
     input: process.stdin,
     output: process.stdout,
@@ -80,8 +80,7 @@ export async function runPrompt(given: ParsedInput<typeof prompt.flags>, command
 }
 
 /** Exports the prompt's settings as environment variables, so that they apply to all its commands. */
-function exportSettings(given: ParsedInput<typeof prompt.flags>): void {
-  const secret = readSecret(given)
+function exportSettings(given: ParsedInput<typeof prompt.flags>, secret: string | undefined): void {
   const { user, tlsCa, timeoutMs } = given.settings
   const url = given.settings.url.join() || undefined
   for (const [name, value] of Object.entries({ url, user, tlsCa, timeoutMs, secret, secretFile: undefined })) {

@@ -180,6 +180,7 @@ test('a data directory that a shell would have read differently is refused, unle
       'd\r': /carriage return/,
       'd ': /whitespace/,
       '~/d': /only a shell/,
+      '$HOME/d': /only a shell/,
     }
     for (const [EPAXOS_DATA, cause] of Object.entries(causes)) {
       await refused((await replica([], { cwd, env: { EPAXOS_DATA } })).ended(), cause)
