@@ -35,6 +35,7 @@ process.once('beforeExit', () => {
 run().catch(reportScarcity)
 
 async function run(): Promise<void> {
+  if (name === 'lock-watchdog' && process.connected) return (await import('./keys/watchdog.ts')).runWatchdog()
   // Loaded late: signals are caught by now, and a failure to load the program is reported.
   const { main } = await import('./program.ts')
   process.exitCode = await main(process.argv.slice(2))

@@ -7,7 +7,8 @@ import { printError } from '../base/print-error.ts'
 import { configurationError, LOCK_TOKEN, type ParsedInput } from '../base/settings.ts'
 import { askToStop, endBy } from '../base/stop.ts'
 import type { elect, lock } from '../definitions/client-commands.ts'
-import { ProcessSession } from './process-session.ts'
+import { SIGNALS } from './watchdog.ts'
+import { WatchedCommand } from './watched-command.ts'
 
 /** Exit codes that few commands use themselves. The last two follow the shell convention. */
 const LockExit = { lost: 123, held: 124, refused: 125, notExecutable: 126, notFound: 127 } as const
@@ -31,9 +32,6 @@ const WAITING_MS = 1000
 
 /** Timeout for releasing a lock that will soon expire anyway. */
 const RELEASE_TIMEOUT_MS = 1000
-
-/** Catchable signals that would terminate this process and leave the command unsupervised. */
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const
 
 /** Transient errors, after which acquiring the lock is retried. */
 const TRANSIENT_ERRORS: readonly ErrorCode[] = [ErrorCode.timeout, ErrorCode.notReady, ErrorCode.busy, ErrorCode.clock]
@@ -68,21 +66,24 @@ async function runHolding(word: string, given: ParsedInput<CommonFlags>, take: T
   let waiting: ReturnType<typeof setTimeout> | undefined
   let client: Client | null = null
   let end: number | NodeJS.Signals
+  const command = new WatchedCommand()
   try {
     client = await clientOf(given)
+    await command.ready()
     if (waitMs !== 0) waiting = setTimeout(() => printError(`${word}: waiting for ${name}`), WAITING_MS)
     const lease = await acquireWithRetry(word, waitMs, asked.signal, (options) => {
       return take(client as Client, name, { ...options, ttlMs, signal: asked.signal })
     })
     clearTimeout(waiting)
-    const session = new ProcessSession(line, { ...process.env, [LOCK_TOKEN]: String(lease.token) })
-    onSignal = (signal) => session.signal(signal)
-    end = await endOf(word, session, lease, ttlMs)
+    command.start(line, { ...process.env, [LOCK_TOKEN]: String(lease.token) }, untilKill(lease, ttlMs))
+    onSignal = (signal) => command.signal(signal)
+    end = await endOf(word, command, lease, ttlMs)
   } catch (error) {
     if (asked.signal.aborted) end = asked.signal.reason
     else end = reportedEnd(word, error as NodeJS.ErrnoException)
   }
   clearTimeout(waiting)
+  command.close()
   onSignal = endBy
   // Closing the client releases the lock.
   const isSlow = end === LockExit.lost || asked.signal.aborted
@@ -117,41 +118,46 @@ async function acquireWithRetry(
   }
 }
 
+/** The time in ms after which the command must be killed, unless the lock is renewed. */
+function untilKill(lease: Lease, ttlMs: number): number {
+  return lease.leftMs - Math.min(KILL_MS, ttlMs / 10)
+}
+
 /** The signal that is due for the command; null while it may run. */
 export function signalFor(lease: Lease, ttlMs: number): 'SIGTERM' | 'SIGKILL' | null {
-  if (!lease.held || lease.leftMs < Math.min(KILL_MS, ttlMs / 10)) return 'SIGKILL'
+  if (!lease.held || untilKill(lease, ttlMs) < 0) return 'SIGKILL'
   return lease.leftMs > TERM_SHARE * ttlMs ? null : 'SIGTERM'
 }
 
-/** Resolves when all processes of the session have ended, which is before the lock may have another holder. */
+/** Resolves when all processes of the command have ended, which is before the lock may have another holder. */
 async function endOf(
   word: string,
-  session: ProcessSession,
+  command: WatchedCommand,
   lease: Lease,
   ttlMs: number,
 ): Promise<number | NodeJS.Signals> {
   let isLost = false
   const check = () => {
     const signal = signalFor(lease, ttlMs)
+    command.killIn(untilKill(lease, ttlMs))
     if (signal === null) return
     if (!isLost) printError(`${word}: ${lease.held ? 'failed to renew' : 'lost'} ${lease.name}; stopping the command`)
-    if (signal === 'SIGKILL' || !isLost) session.signal(signal)
+    if (signal === 'SIGKILL' || !isLost) command.signal(signal)
     isLost = true
   }
   const checkTimer = setInterval(check, CHECK_INTERVAL_MS)
-  const kill = () => session.signal('SIGKILL')
-  process.on('exit', kill)
   const left = 'the command has exited; holding the lock until its remaining processes exit'
   let noticeTimer: ReturnType<typeof setTimeout> | undefined
   try {
-    const end = await session.commandEnded()
+    const end = await command.commandEnded()
+    // The watchdog may have killed it, while this process was stopped.
+    if (end === 'SIGKILL') check()
     noticeTimer = setTimeout(() => printError(`${word}: ${left}`), WAITING_MS)
-    await session.allEnded()
+    await command.allEnded()
     return isLost ? LockExit.lost : end
   } finally {
     clearTimeout(noticeTimer)
     clearInterval(checkTimer)
-    process.off('exit', kill)
   }
 }
 

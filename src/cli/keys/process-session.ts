@@ -1,5 +1,8 @@
-import { type ChildProcess, spawn } from 'node:child_process'
-import { once } from 'node:events'
+/**
+ * A Unix session has a command with all that it starts. Programs such as `timeout` and shells with job control leave
+ * the process group, but only `setsid` leaves the session. Without Linux's /proc, only the process group of the command
+ * is covered.
+ */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as pause } from 'node:timers/promises'
 
@@ -11,42 +14,22 @@ const THREADS_FIELD = 17
 /** Only Linux lists the processes of a session. */
 const HAS_PROC = process.platform === 'linux' && existsSync('/proc/self/stat')
 
+/** Signals each process group of a session once. A group that forms meanwhile needs another call. */
+export function signalSession(leader: number, signal: NodeJS.Signals): void {
+  // The kernel signals a whole group atomically, so a process cannot escape by forking.
+  for (const group of new Set([leader, ...groupsIn(leader)])) signalGroup(group, signal)
+}
+
 /**
- * A command in a Unix session of its own, with all that it starts. Programs such as `timeout` and shells with job
- * control leave the process group, but only `setsid` leaves the session. Without Linux's /proc, only the process group
- * of the command is covered.
+ * Resolves when no process of a session runs any more.
+ *
+ * @param signal is sent to them until then
  */
-export class ProcessSession {
-  readonly #leader: ChildProcess
-  /** Rejects if the command could not be started. */
-  readonly #exited: Promise<unknown>
-
-  /** The command inherits stdio but not the controlling terminal, so Ctrl-C reaches only this process. */
-  constructor([file = '', ...args]: readonly string[], env: NodeJS.ProcessEnv) {
-    this.#leader = spawn(file, args, { stdio: 'inherit', detached: true, env })
-    this.#exited = once(this.#leader, 'exit')
-    this.#exited.catch(() => {})
-  }
-
-  /** Signals each process group of the session once. A group that forms meanwhile needs another call. */
-  signal(signal: NodeJS.Signals): void {
-    const { pid } = this.#leader
-    if (pid === undefined) return
-    // The kernel signals a whole group atomically, so a process cannot escape by forking.
-    for (const group of new Set([pid, ...groupsIn(pid)])) signalGroup(group, signal)
-  }
-
-  /** Resolves with how the command ended: its exit code, or the signal. Rejects if it could not be started. */
-  async commandEnded(): Promise<number | NodeJS.Signals> {
-    await this.#exited
-    return this.#leader.signalCode ?? (this.#leader.exitCode as number)
-  }
-
-  /** Resolves when no process of the session runs any more. */
-  async allEnded(): Promise<void> {
-    const { pid } = this.#leader
-    // A scan misses a process that forks and exits during it; the next scan finds its child.
-    while (pid !== undefined && (groupsIn(pid).length > 0 || groupsIn(pid).length > 0)) await pause(POLL_MS)
+export async function sessionEnded(leader: number, signal?: NodeJS.Signals): Promise<void> {
+  // A scan misses a process that forks and exits during it; the next scan finds its child.
+  while (groupsIn(leader).length > 0 || groupsIn(leader).length > 0) {
+    if (signal !== undefined) signalSession(leader, signal)
+    await pause(POLL_MS)
   }
 }
 

@@ -2,7 +2,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Cli, killAllCli, runCli, withFolder } from '../../support/cli.ts'
+import { Cli, killAllCli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { reservePortRange } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { isRunning } from '../../support/running.ts'
@@ -137,6 +137,45 @@ withTimeout('the lock is held until work that has left the process group has end
   assert.is((await locked('background', 'true', '--wait', '0').exited()).code, 0)
 })
 
+/** Resolves when the process has ended. Ends it if that takes too long. */
+async function untilEnded(pid: number): Promise<void> {
+  try {
+    await until(() => !isRunning(pid), 'the end of the command')
+  } finally {
+    if (isRunning(pid)) process.kill(pid, 'SIGKILL')
+  }
+}
+
+withTimeout('kill -9 of epaxos, or of its process group, ends all processes of the command', async () => {
+  const kills = [(cli: Cli) => cli.process.kill('SIGKILL'), (cli: Cli) => cli.signalGroup('SIGKILL')]
+  for (const [i, kill] of kills.entries()) {
+    const [holder, pid] = await lockedWithTimeout(`killed-${i}`, 'trap "" TERM; exec sleep 600', '; true')
+    kill(holder)
+    await untilEnded(pid)
+  }
+})
+
+test('the command of a stopped epaxos is killed, and the lock counts as lost', async () => {
+  const holder = locked('stopped', 'echo $$; exec sleep 600', '--ttl', '5s')
+  const pid = Number((await holder.says(/(\d+)\n/))[1])
+  holder.process.kill('SIGSTOP')
+  await untilEnded(pid).finally(() => holder.process.kill('SIGCONT'))
+  assert.is((await holder.exited()).code, 123)
+})
+
+test('kill -9 of the parent of the command ends the command, and releases the lock', async () => {
+  // The signal is forwarded only when epaxos knows the process.
+  const script = 'trap "echo $$ $PPID; exec sleep 600" USR2; echo runs; while :; do sleep 0.1; done 2>&-'
+  const holder = locked('orphan', script)
+  await holder.says(/runs/)
+  holder.process.kill('SIGUSR2')
+  const [, pid, parent] = await holder.says(/(\d+) (\d+)\n/)
+  process.kill(Number(parent), 'SIGKILL')
+  await untilEnded(Number(pid))
+  assert.is((await holder.exited()).code, 128 + 9)
+  assert.is((await locked('orphan', 'true', '--wait', '0').exited()).code, 0)
+})
+
 /** Linux shows this process as a zombie, although its second thread runs on. */
 const WITHOUT_MAIN_THREAD = `import ctypes, os, threading, time
 threading.Thread(target=time.sleep, args=[60]).start()
@@ -170,9 +209,13 @@ test('a usage error is 2, and an unreachable cluster is 125', async () => {
   for (const args of [['a'], ['a', '--ttl', '4s', '--', 'true'], ['a', 'ls', '-la'], ['a', '']]) {
     assert.is((await runCli(['lock', ...args, '--url', url])).code, 2, String(args))
   }
-  const { code, stderr } = await runCli(['lock', 'a', '--url', 'http://127.0.0.1:1', '--', 'true'])
+  const nowhere = `http://127.0.0.1:${await reservePortRange(1)}`
+  const { code, stderr } = await runCli(['lock', 'a', '--url', nowhere, '--', 'true'])
   assert.is(code, 125)
   assert.match(stderr, /unreachable/)
+  // A secret in a pipe is read once, so this gets as far.
+  const piped = ['bash', '-c', 'exec "$@" --secret-file <(echo 0123456789) -- true', 'bash', process.execPath, PROGRAM]
+  assert.is((await new Cli(['lock', 'a', '--url', nowhere], {}, piped).exited()).code, 125)
 })
 
 test('a standby keeps waiting while there is no quorum, and --wait still applies', async () => {
