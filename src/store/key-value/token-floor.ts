@@ -12,19 +12,15 @@ const TOKEN_GAP = 10 ** 12
 /** Tokens that follow the time rise by this much per ms, which is faster than a lock can change hands. */
 const TOKENS_PER_MS = 100
 
-/** The gap above such tokens. The time overtakes it in 100 s; it remains for a new cluster whose clocks are behind. */
-const TIMED_GAP = 10 ** 7
-
 /** As for `epaxos raise-tokens`, 15 digits keep the tokens below 2⁵³. */
 const MAX_TOKEN_FLOOR = 10 ** 15 - 1
 
 /**
  * Stores the token floor of a restored state, and returns it. The default depends only on the state, so all members get
- * the same. Throws an `EpaxosError` with code `configuration` if the floor is out of range.
- *
- * @param takenMs when the backup was taken
+ * the same. Throws an `EpaxosError` with code `configuration` if the floor is out of range, or if the default is not
+ * below the tokens of the time `nowMs`: then a second restore would repeat the tokens of the first.
  */
-export function raiseTokenFloor(keyspace: Keyspace, given: number | undefined, takenMs: number): number {
+export function raiseTokenFloor(keyspace: Keyspace, given: number | undefined, nowMs: number): number {
   const reserved = keyspace.reserved as Keyspace
   const { records } = reserved
   let highest = 0
@@ -33,10 +29,10 @@ export function raiseTokenFloor(keyspace: Keyspace, given: number | undefined, t
     if (key.endsWith('/token') || RESERVED_PREFIXES.some((prefix) => prefix === key))
       highest = Math.max(highest, counterOf(reserved, entry) || 0)
   }
-  const isTimed = keyspace.format.timesTokens && highest >= TOKEN_GAP && highest <= TOKENS_PER_MS * takenMs + TIMED_GAP
-  const floor = given === undefined ? highest + (isTimed ? TIMED_GAP : TOKEN_GAP) : given
-  if (given === undefined && floor > MAX_TOKEN_FLOOR) {
-    const why = `the tokens of the backup are too high to raise by default (${highest}): choose a --token-floor`
+  const floor = given === undefined ? highest + (highest < TOKEN_GAP ? TOKEN_GAP : 0) : given
+  if (given === undefined && floor >= TOKENS_PER_MS * nowMs) {
+    const remedy = 'correct the clock, or choose a --token-floor above all tokens that were ever issued'
+    const why = `the fencing tokens of the backup (${highest}) are ahead of the time: ${remedy}`
     throw new EpaxosError(ErrorCode.configuration, why)
   }
   if (!Number.isInteger(floor) || floor < highest || floor > MAX_TOKEN_FLOOR) {

@@ -119,8 +119,7 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
     machine.versioning?.useVersion(clusterVersion)
     machine.keyspace?.adoptBackup(cluster, about.cluster)
     const { tokenFloor: wanted } = options
-    const tokenFloor =
-      wanted === 0 ? 0 : (machine.keyspace?.raiseTokens?.(cluster, wanted, Date.parse(about.takenAt)) ?? 0)
+    const tokenFloor = wanted === 0 ? 0 : (machine.keyspace?.raiseTokens?.(cluster, wanted, Date.now()) ?? 0)
     state.executor.sessions.resetClaims()
     const owner = { cluster, id, replicas, ...machineIn(machine) }
     const fill = (path: string) => writeOnly(path, cluster, id, members.clusterVersion, state)

@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs'
+import { copyFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
 import {
@@ -20,7 +20,6 @@ import { machineWith } from '../library/lone-replica.ts'
 const test = suite('fencing tokens after a restore')
 
 const STEP = 10 ** 12
-const TIMED_STEP = 10 ** 7
 const [JOB, NEW, TERM] = ['locks/job/token', 'locks/new/token', 'leaders/boss/token']
 
 /** Single-member clusters in the subdirectories of a folder. */
@@ -73,8 +72,8 @@ test(
     assert.equal(await clusters.draw('first', [JOB, JOB]), [1, 2])
     await clusters.restore('first', 'second')
     assert.equal(await clusters.draw('second', [JOB, NEW, TERM]), Array(3).fill(STEP + 3))
-    assert.is((await clusters.restore('second', 'third')).tokenFloor, STEP + 3 + TIMED_STEP)
-    assert.equal(await clusters.draw('third', [JOB]), [STEP + 4 + TIMED_STEP])
+    assert.is((await clusters.restore('second', 'third')).tokenFloor, STEP + 3)
+    assert.equal(await clusters.draw('third', [JOB]), [STEP + 4])
   }),
 )
 
@@ -92,23 +91,35 @@ test(
         return tokens
       })
     let last = 0
-    await clusters.draw('first', [JOB])
-    for (const name of ['a', 'b', 'c']) {
-      await clusters.restore('first', name)
+    const assertRises = async (name: string) => {
       const [token = 0, next = 0] = await lock(name)
-      assert.ok(token > last && token <= 100 * (Date.now() + 1000), `${token} after ${last}`)
+      assert.ok(token > last && token <= 100 * (Date.now() + 1000), `${name}: ${token} after ${last}`)
       assert.is(next, token + 1)
       last = next
     }
-    await clusters.draw('c', [])
-    assert.is((await clusters.restore('c', 'newer')).tokenFloor, last + TIMED_STEP)
-    assert.equal(await lock('newer'), [last + TIMED_STEP + 1, last + TIMED_STEP + 2])
+    await clusters.draw('first', [JOB])
+    for (const name of ['a', 'b']) {
+      await clusters.restore('first', name)
+      await assertRises(name)
+    }
+    copyFileSync(join(import.meta.dirname, '../../../system/upgrade/format-16.backup'), clusters.path('older.backup'))
+    for (const name of ['c', 'd']) {
+      await clusters.restore('older', name)
+      await assertRises(name)
+    }
+    // The tokens of this backup are only a moment behind the time.
+    await clusters.draw('d', [])
+    for (const name of ['e', 'f']) {
+      await clusters.restore('d', name)
+      await assertRises(name)
+    }
     await clusters.restore('first', 'small', { tokenFloor: STEP - 1 })
     assert.equal(await lock('small'), [STEP, STEP + 1])
     await clusters.restore('first', 'high', { tokenFloor: 900 * STEP })
     assert.equal(await lock('high'), [900 * STEP + 1, 900 * STEP + 2])
     await clusters.draw('high', [])
-    assert.is((await clusters.restore('high', 'higher')).tokenFloor, 901 * STEP + 2)
+    await rejects(clusters.restore('high', 'higher'), ['configuration', /ahead of the time.*--token-floor/])
+    assert.is((await clusters.restore('high', 'higher', { tokenFloor: 901 * STEP })).tokenFloor, 901 * STEP)
   }),
 )
 
@@ -121,7 +132,7 @@ test(
     const [data, file] = [clusters.path('unused'), clusters.path('survivor.backup')]
     await backUpSurvivor({ data, file, machine: new KeyValueStore() })
     await clusters.restore('survivor', 'last')
-    assert.equal(await clusters.draw('last', [NEW]), [STEP + TIMED_STEP + 1])
+    assert.equal(await clusters.draw('last', [NEW]), [STEP + 1])
   }),
 )
 
@@ -182,7 +193,7 @@ test(
     await rejects(custom, ['configuration', /only the key-value store/])
     await clusters.run('old', (replica) => replica.put(JOB, `${2 ** 53 - 10}`))
     await clusters.draw('old', [])
-    await rejects(clusters.restore('old', 'new'), ['configuration', /too high to raise.*--token-floor/])
+    await rejects(clusters.restore('old', 'new'), ['configuration', /ahead of the time.*--token-floor/])
     assert.is((await clusters.restore('old', 'new', { tokenFloor: 0 })).tokenFloor, 0)
   }),
 )
