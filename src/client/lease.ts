@@ -61,7 +61,7 @@ export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
   return {
     /** The current holder. The key does not exist while the lock is free. */
     holder: `${prefix}holder`,
-    /** The last fencing token. This key never expires. */
+    /** The last fencing token. While there is no holder, a replica may fold it into the token floor. */
     token: `${prefix}token`,
     /** The id of the last waiter in the queue. */
     last: `${prefix}last`,

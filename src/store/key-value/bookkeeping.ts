@@ -8,6 +8,7 @@ import { Code, ITEM_HEADER_BYTES, item, TIMES_KEY, WRITES_KEY } from '../encodin
 import { KeyTimes } from '../keyspace/key-times.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { RecentWrites } from '../keyspace/recent-writes.ts'
+import { UnusedTokens } from './unused-tokens.ts'
 
 /** A replicated table about recent commands. A command of the store's own trims it. */
 interface Table {
@@ -95,12 +96,14 @@ export class StoreBookkeeping implements Bookkeeping {
   /** Its epoch, and what it has executed there; null until it is a member. `apply` must not use it. */
   progress: { readonly epoch: number; readonly executed: ExecutedView } | null = null
   readonly #keyspace: Keyspace
+  readonly #tokens: UnusedTokens
   /** By the code of their commands, which `checkCommand` does not know, so that no client can send one. */
   readonly #tables = new Map<number, Table>()
   readonly #waits = new Map<Table, { readonly sinceMs: number; readonly mark: readonly number[] }>()
 
   constructor(keyspace: Keyspace) {
     this.#keyspace = keyspace
+    this.#tokens = new UnusedTokens(keyspace)
     this.#tables.set(Code.forgetWrites, this.#writesTable(keyspace.recent))
     this.#tables.set(Code.foldTimes, timesTable(keyspace))
   }
@@ -133,7 +136,7 @@ export class StoreBookkeeping implements Bookkeeping {
     if (this.#keyspace.format.remembersWrites) this.#keyspace.recent.begin(epoch, proposer, slot)
   }
 
-  upkeep(nowMs: number, time: () => number | null, isStalled: () => boolean): OwnCommand | null {
+  upkeep(nowMs: number, time: () => number | null, isStalled: () => boolean): OwnCommand | Uint8Array[] | null {
     for (const [code, table] of this.#tables) {
       const fill = table.fill(time)
       if (fill === 0) {
@@ -151,7 +154,7 @@ export class StoreBookkeeping implements Bookkeeping {
       for (const [at, value] of wait.mark.entries()) writeU64(payload, 8 * at, value)
       return { command: item(code as Code, table.key, payload), key: table.isWide?.(wait.mark) ? null : table.key }
     }
-    return null
+    return this.#tokens.round(nowMs, this.position)
   }
 
   /** Applies the command `bytes[start, end)` if it trims a table, and returns whether it does. */

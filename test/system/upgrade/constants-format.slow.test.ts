@@ -23,7 +23,7 @@ const EXEMPT = new RegExp(
     '^(channels|cluster-counts|deliveries).ts ',
     '^script-receivers.ts (SEARCHED|MAX_TEMPLATES|MAX_EAGER_BYTES)',
     '^key-queries.ts (PAGE_BYTES|MAX_SKIPPED)',
-    '^(bookkeeping|recent-writes).ts ',
+    '^(bookkeeping|recent-writes|unused-tokens).ts ',
     '^notices.ts (?!MAX_NOTICE_PAYLOAD_BYTES)',
     ' (COMMAND_LIMITS|MAX_COUNTED_KEYS|MAX_HASHED_SNAPSHOT_BYTES)\\b',
     // These are texts of the help, and errors of the builders.

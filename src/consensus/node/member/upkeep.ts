@@ -1,5 +1,6 @@
 import { FootprintBuilder, hashed, hashNamespace } from '../../../core/engine/footprint.ts'
 import { encodeGroup } from '../../execution/groups.ts'
+import { prepareGroup } from '../../execution/prepare-group.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
 
@@ -25,13 +26,15 @@ export class Upkeep implements TurnPart {
     const own = machine.keyspace?.bookkeeping?.upkeep(nowMs, time, this.#isStalled) ?? null
     if (own === null || notReady() !== null) return
     const keys = new FootprintBuilder()
-    if (own.key === null) keys.everything()
+    const commands = encodeGroup(Array.isArray(own) ? own : [own.command])
+    if (Array.isArray(own)) prepareGroup(commands, machine, keys)
+    else if (own.key === null) keys.everything()
     else {
       hashNamespace(own.key, 0, own.key.length)
       keys.writeNamespace(hashed)
     }
     this.#isRunning = true
-    proposals.submitOwn({ footprint: keys.take(), commands: encodeGroup([own.command]) }, () => {
+    proposals.submitOwn({ footprint: keys.take(), commands }, () => {
       this.#isRunning = false
     })
   }
