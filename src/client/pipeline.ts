@@ -441,6 +441,8 @@ export class Pipeline {
       return this.#fail(group, reader)
     }
     const mayRenew = this.#options.session === true && !mayBeApplied
+    // An earlier process may have sent the same numbers of a named session.
+    const mayBeRetry = mayBeApplied || typeof this.#options.session === 'string'
     const parts: RequestGroup[] = []
     let count = 0
     for (; reader.next(); count++) {
@@ -448,7 +450,7 @@ export class Pipeline {
       if (status === Status.deferred || (status === Status.expired && mayRenew)) break
       if (this.#retriesAlone(group, entry, status)) parts.push(group.part(count, count + 1, true))
       else if (status === Status.expired && entry.reads && group.session !== null) this.#wait(new RequestGroup([entry]))
-      else complete(entry, reader, mayBeApplied)
+      else complete(entry, reader, mayBeRetry)
     }
     if (count > 0) {
       this.failover.resetBackoff()

@@ -299,8 +299,8 @@ export class BatchExecution {
     if (group.kind === GroupKind.expire) this.#sessions.expire(group.session())
     else if (group.kind === GroupKind.sweep) this.#sessions.sweep(group.first, group.acknowledged)
     else if (group.kind === GroupKind.open) this.#openSession()
-    else if (group.kind === GroupKind.tick) {
-      this.#sessions.tick(group.first, this.#row, group.acknowledged, this.#majority)
+    else if (group.kind === GroupKind.tick || group.kind === GroupKind.tickKeepingNames) {
+      this.#sessions.tick(group.first, this.#row, group.acknowledged, this.#majority, group.kind !== GroupKind.tick)
     } else if (group.kind === GroupKind.hashKey && this.#machine.keyspace?.hashing.hasKey === false) {
       this.#machine.keyspace.hashing.setKey(group.first, group.acknowledged)
     }

@@ -161,7 +161,7 @@ export class GroupReader {
     } else if (this.kind === GroupKind.sweep) {
       if (this.hasSession || count !== 0 || !Number.isSafeInteger(acknowledged) || !Number.isSafeInteger(first))
         throw malformed('invalid sweep')
-    } else if (this.kind === GroupKind.tick) {
+    } else if (this.kind === GroupKind.tick || this.kind === GroupKind.tickKeepingNames) {
       const areIntegers = Number.isSafeInteger(first) && Number.isSafeInteger(acknowledged)
       if (this.hasSession || count !== 0 || !areIntegers) throw malformed('invalid tick')
     } else if (this.kind === GroupKind.hashKey) {

@@ -31,6 +31,7 @@ export const GroupKind = {
   reconfigure: 6,
   hashKey: 7,
   forwarded: 8,
+  tickKeepingNames: 9,
 } as const
 export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind]
 
@@ -151,9 +152,14 @@ export function encodeSweep(generation: number, shareBytes = 0): Uint8Array {
   return encodeHeader(GroupKind.sweep, 0, 0, { first: generation, acknowledged: shareBytes })
 }
 
-/** Encodes the claim that a tick of the session clock has ended (age.ts). It is proposed like a sweep. */
-export function encodeTick(tick: number, epoch: number): Uint8Array {
-  return encodeHeader(GroupKind.tick, 0, 0, { first: tick, acknowledged: epoch })
+/**
+ * Encodes the claim that a tick of the session clock has ended (age.ts). It is proposed like a sweep.
+ *
+ * @param keepsNames see `SessionRegistry.tick`; it needs format 17
+ */
+export function encodeTick(tick: number, epoch: number, keepsNames = false): Uint8Array {
+  const kind = keepsNames ? GroupKind.tickKeepingNames : GroupKind.tick
+  return encodeHeader(kind, 0, 0, { first: tick, acknowledged: epoch })
 }
 
 /**

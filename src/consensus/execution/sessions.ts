@@ -3,6 +3,7 @@ import { ChunkReader, hex, type Lanes, lanesOf } from '../../core/base/chunks.ts
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { assert } from '../../core/protocol/assert.ts'
 import { SessionClock, type SessionClockState, TTL_TICKS } from './age.ts'
+import { MAX_SESSION_ID_BYTES } from './groups.ts'
 import type { IncrementalRestore } from './machine.ts'
 import { shared } from './result-buffer.ts'
 import { HASHED_BYTES, MARKERS, mix, OmittedResult, Session, SessionTotals } from './session.ts'
@@ -18,7 +19,7 @@ import {
   sweepSessions,
 } from './sweep.ts'
 
-/** The names that were removed at the end of a tick, because they were unused for the session TTL. */
+/** The names that expired at the end of a tick, because they were unused for the session TTL. */
 export interface ExpiredSessions {
   readonly sessions: readonly string[]
   readonly tombstones: readonly string[]
@@ -35,7 +36,9 @@ const SESSIONS_PER_STEP = 64
  * executes later, and must not be applied again. Sessions of the client library are opened by a command that assigns a
  * unique name, so an assigned name that is not in the registry has expired. A session with a client-chosen name opens
  * with its first write, so its expiry leaves a tombstone of about a hundred bytes, even if it was never open. Sessions
- * and tombstones that are unused for the session TTL, by the replicated clock (age.ts), are removed.
+ * and tombstones that are unused for the session TTL, by the replicated clock (age.ts), are removed. From format 17
+ * on, a session with a chosen name keeps its highest request number instead, until a sweep closes it: otherwise a late
+ * retry would look like the first write of a new session.
  *
  * Sessions do not interfere with each other, so replicas execute the writes of two sessions in different orders, and
  * the total usage may differ between replicas at any moment. A limit on the total can therefore be enforced only by a
@@ -50,6 +53,8 @@ export class SessionRegistry {
   #sessions = new Map<string, Session>()
   /** The names of closed sessions, with the generation in which each was closed; the oldest come first. */
   #tombstones = new Map<string, number>()
+  /** How many of the sessions have a name that a client chose. */
+  #named = 0
   #totals = { opened: new SessionTotals(), chosen: new SessionTotals() }
   /** The number of executed sweeps plus the number of completed ticks. */
   generation = 0
@@ -66,6 +71,11 @@ export class SessionRegistry {
   /** Sessions that are open, and the tombstones of those that expired. */
   get size(): number {
     return this.#sessions.size + this.#tombstones.size
+  }
+
+  /** Whether ticks have anything left to remove. See {@link tick} for the parameter. */
+  canAge(keepsNames: boolean): boolean {
+    return this.size > (keepsNames ? this.#named : 0) || this.#totals.chosen.numbers > 0
   }
 
   /** The current usage: the bytes of results, and the counts of request numbers, open sessions and tombstones. */
@@ -141,6 +151,7 @@ export class SessionRegistry {
     const session = new Session(this.#totals[kindOf(id)], saltOf(id), this.generation)
     session.snapshotNumber = this.#snapshotNumber
     this.#sessions.set(id, session)
+    if (isChosenName(id)) this.#named++
     return session
   }
 
@@ -168,15 +179,22 @@ export class SessionRegistry {
    * Records the claim of the member with this row in `epoch` that tick `tick` has ended (age.ts). If that completes a
    * majority, removes and returns everything that was unused for the session TTL; otherwise returns null. Every replica
    * must call this between the same writes.
+   *
+   * @param keepsNames a session that a client has named is only cut, so its requests are never applied again
    */
-  tick(tick: number, row: number, epoch: number, majority: number): ExpiredSessions | null {
+  tick(tick: number, row: number, epoch: number, majority: number, keepsNames = false): ExpiredSessions | null {
     if (!this.#age.claim(tick, row, epoch, majority, this.generation + 1)) return null
     this.generation++
     const aged = { sessions: [] as string[], tombstones: [] as string[] }
     const { oldest } = this.#age
     for (const [id, session] of this.#sessions) {
       if (session.usedIn >= oldest) continue
-      this.#remove(id, session)
+      const isKept = keepsNames && isChosenName(id)
+      if (isKept && session.size === 0) continue
+      if (isKept) {
+        this.beforeChange(id, session)
+        session.cut()
+      } else this.#remove(id, session)
       aged.sessions.push(id)
     }
     for (const [id, generation] of this.#tombstones) {
@@ -256,6 +274,7 @@ export class SessionRegistry {
   #takeOver(restored: SessionRegistry): void {
     this.#sessions = restored.#sessions
     this.#tombstones = restored.#tombstones
+    this.#named = restored.#named
     this.#totals = restored.#totals
     this.generation = restored.generation
     this.#age = restored.#age
@@ -284,6 +303,7 @@ export class SessionRegistry {
     this.beforeChange(id, session)
     session.leave()
     this.#sessions.delete(id)
+    if (isChosenName(id)) this.#named--
   }
 
   #addTombstone(id: string, generation: number): void {
@@ -300,6 +320,11 @@ export class SessionRegistry {
 /** Whether a replica assigned the name when the session was opened. */
 function isOpenedName(id: string): boolean {
   return kindOf(id) === 'opened'
+}
+
+/** Whether a client chose the name. That of a chain is longer. */
+function isChosenName(id: string): boolean {
+  return !isOpenedName(id) && id.length <= MAX_SESSION_ID_BYTES
 }
 
 function saltOf(id: string): Lanes {

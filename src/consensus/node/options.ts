@@ -110,8 +110,8 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> ext
    */
   readonly maxReplyBytes?: number
   /**
-   * The minimum time in ms for which a session is kept after its last use. A value takes effect for the cluster once a
-   * majority is configured with it. Default 86,400,000 (a day); at least 60,000.
+   * The minimum time in ms for which a session keeps its results after its last use. A value takes effect for the
+   * cluster once a majority is configured with it. Default 86,400,000 (a day); at least 60,000.
    */
   readonly sessionTtlMs?: number
   /**

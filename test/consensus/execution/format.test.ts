@@ -1,4 +1,5 @@
 import { suite } from 'uvu'
+import { TTL_TICKS } from '../../../src/consensus/execution/age.ts'
 import { ALLOWANCE_BYTES, appendAllowance } from '../../../src/consensus/execution/group-allowance.ts'
 import {
   encodeExpire,
@@ -16,7 +17,7 @@ import { encodeSubscription } from '../../../src/server/redis/pubsub/audience.ts
 import { KINDS } from '../../../src/server/redis/pubsub/channels.ts'
 import { prepareLua } from '../../../src/server/redis/scripting/lua.ts'
 import { meter } from '../../../src/store/base/meter.ts'
-import { Code, sequenceCommand } from '../../../src/store/encoding/commands.ts'
+import { Code, incrementCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
 import { type LoggedMessage, NOTICE_ID_BYTES, publishCommand } from '../../../src/store/encoding/message-command.ts'
 import { NO_ROLES, parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
 import { orderOf, scriptCommand } from '../../../src/store/encoding/script-command.ts'
@@ -44,6 +45,7 @@ test('is the same in all binaries with this format version', () =>
     ['allowances', () => allowancesAt(version)],
     ['expiry checks', () => checksAt(version)],
     ['messages', () => messagesAt(version)],
+    ['named sessions', () => namedSessionsAt(version)],
   ]))
 
 function numbersOf(what: string, numbers: Readonly<Record<string, number>>): Entry[] {
@@ -93,6 +95,19 @@ function* checksAt(version: ClusterVersion): Samples {
   for (const batch of checkedBatches(new Random(1), machine, 2000))
     yield* [batch.commands, batch.footprint, JSON.stringify(replica.execute(batch))]
   yield* machine.bookkeeping.capture()
+}
+
+/** A request is retried after the TTL of its session. */
+function* namedSessionsAt(version: ClusterVersion): Samples {
+  const replica = new Replica(machineAt(version))
+  const keys = new FootprintBuilder()
+  const request = encodeGroup([incrementCommand('n')], { session: 'named', first: 1, acknowledged: 0 })
+  prepareGroup(request, replica.machine, keys)
+  const footprint = keys.take()
+  yield replica.resultsOf({ footprint, commands: request }) as Uint8Array
+  for (let tick = 0; tick <= TTL_TICKS; tick++)
+    for (const row of [0, 1]) replica.execute({ footprint, commands: encodeTick(tick, 0, version.format >= 17) }, row)
+  yield* [replica.resultsOf({ footprint, commands: request }) as Uint8Array, replica.executor.stateHash()]
 }
 
 function* messagesAt(version: ClusterVersion): Samples {

@@ -316,10 +316,12 @@ export const OF_CLIENTS: readonly Recurring<Ports>[] = [
     counts: { expiry: 100 },
     lanes: 24,
     async repeat(cluster, n) {
-      await http(cluster, n % 3, 'PUT /kv/key', 'value', `Epaxos-Session: ${unique(n)}\r\nEpaxos-Request: 1\r\n`)
+      // A chosen name stays until a sweep closes it, so these recur. Their results must go.
+      const session = `Epaxos-Session: ${unique(n % 100)}\r\nEpaxos-Request: ${n + 1}\r\n`
+      await http(cluster, n % 3, 'PUT /kv/key', 'value', session)
     },
     expired: (cluster) =>
-      until(async () => (await metric(cluster, 0, 'epaxos_session_memory_bytes')) === 0, 'the sessions to expire'),
+      until(async () => (await metric(cluster, 0, 'epaxos_session_requests')) === 0, 'the sessions to expire'),
   },
 ]
 

@@ -107,7 +107,8 @@ test('no session expires until writes are resumed: a retry would be mistaken for
   await world.run(10_000)
   assert.is(await settled(world, askGroup(one, request)), '1')
   assert.is(await settled(world, one.change(RESUME)), null)
-  await reached(world, () => world.running.every(({ runner }) => runner?.member.sessions.size === 0), 'then they are')
+  const haveExpired = () => world.running.every(({ runner }) => runner?.member.sessions.kept.numbers === 0)
+  await reached(world, haveExpired, 'then they are')
 })
 
 test('neither a change of the members nor the restart of all of them resumes writes', async () => {

@@ -183,13 +183,14 @@ export class Simulation {
     if (world.failure === null) throw new Violation('Accounts', open().join(', '))
   }
 
-  /** Waits until unused sessions have expired, which they must with any membership. */
+  /** Waits until unused sessions have expired, which they must with any membership. Chosen names may stay. */
   async #untilSessionsExpire(): Promise<void> {
     const world = this.#world
     if (world.options.sessionTtlMs === SESSION_TTL_MS || world.failure !== null) return
-    const sizes = () => world.members.map(({ run }) => run?.member?.executor?.sessions.size)
-    if (await world.until(() => sizes().every((size) => size === 0), SETTLE_MS)) return
-    if (world.failure === null) throw new Violation('Sweeps', `sessions never expire: ${sizes()}`)
+    const registries = () => world.members.map(({ run }) => run?.member?.executor?.sessions)
+    if (await world.until(() => registries().every((sessions) => sessions?.canAge(true) === false), SETTLE_MS)) return
+    const sizes = registries().map((sessions) => sessions?.size)
+    if (world.failure === null) throw new Violation('Sweeps', `sessions never expire: ${sizes}`)
   }
 
   #repair(replica: SimulatedReplica, survives: boolean): void {

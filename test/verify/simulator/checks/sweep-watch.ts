@@ -47,8 +47,8 @@ export class SweepWatch {
       return swept
     }
     const tick = registry.tick.bind(registry)
-    registry.tick = (number, row, epoch, majority) => {
-      const aged = tick(number, row, epoch, majority)
+    registry.tick = (number, ...claim) => {
+      const aged = tick(number, ...claim)
       if (aged === null) return aged
       this.#ages.ended(number, aged)
       for (const session of aged.sessions) this.#lost.expired.add(session)

@@ -24,6 +24,8 @@ export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
   readonly shares?: { readonly sessionBytes: number }
   /** The minimum time for which a session is retained after its last use. */
   readonly ttlMs: number
+  /** See `SessionRegistry.tick`. Default false. */
+  readonly keepsNames?: boolean
   readonly proposals: Pick<Proposals, 'submitAlone'>
   /** The sweeper sets these flags for the kinds of sessions that are over capacity. */
   readonly limits: Pick<WriteLimits, 'areFull' | 'areCrowded'>
@@ -138,7 +140,7 @@ export class Sweeper implements TurnPart {
 
   /** A tick is measured from when its start executed here, or from the start of this process. */
   #claimIfElapsed(nowMs: number): void {
-    const { sessions, core, identity, ttlMs, proposals } = this.#options
+    const { sessions, core, identity, ttlMs, proposals, keepsNames = false } = this.#options
     const { epoch } = identity.members
     const { ticks } = sessions
     if (ticks !== this.#ticks) {
@@ -146,10 +148,9 @@ export class Sweeper implements TurnPart {
       this.#tickMs = nowMs
     }
     if (this.#claiming || nowMs - this.#tickMs < ttlMs / TTL_TICKS) return
-    // Without sessions, the clock need not advance.
-    if (sessions.size === 0 || sessions.hasClaimed(core.id, epoch)) return
+    if (!sessions.canAge(keepsNames) || sessions.hasClaimed(core.id, epoch)) return
     this.#claiming = true
-    proposals.submitAlone(encodeTick(ticks, epoch), () => {
+    proposals.submitAlone(encodeTick(ticks, epoch, keepsNames), () => {
       this.#claiming = false
     })
   }
