@@ -317,10 +317,12 @@ withRedis('long strings and long keys make a round trip, without their runs of z
   assert.match(await ask(copy, 'ttl dense'), /^:86\d{3}\r/)
   assert.match(await ask(copy, 'info commandstats'), /cmdstat_setrange:calls=16,/)
 
-  await ask(source, 'setbit sparse 50000000 1', 'append zeros \0')
-  // The source changes while the first of these is copied.
-  const port = await before(server.port, 'SETRANGE', () => ask(source, 'setbit sparse 8 1', 'setbit zeros 8 1'))
-  await assertRun([...importing(source.port, port), '--replace'], 1, /^2 keys +equal\n.*1 keys +changed/s)
+  await ask(source, 'append zeros \0')
+  await assertRun([...importing(source.port), '--replace'], 0, /^3 keys +equal\n1 keys +replaced\n$/)
+  await ask(source, 'setbit sparse 50000000 1')
+  // The first piece changes after it was read, and before the last one is.
+  const port = await before(server.port, 'SETRANGE', () => ask(source, 'setbit sparse 8 1'))
+  await assertRun([...importing(source.port, port), '--replace'], 1, /^3 keys +equal\n1 keys +changed/)
 })
 
 withRedis('a target at format 13 refuses long strings and long keys one by one, and keeps no part', async () => {
