@@ -12,6 +12,9 @@ const test = suite('the keys of unused locks')
 /** The documented number of reserved keys, from which those of unused locks are deleted. */
 const MAX_KEYS = 10_000
 
+/** With this TTL, no renewal is in flight while the states are compared. */
+const HOUR_MS = 3_600_000
+
 /** Leaves the keys that these locks have after one holder each. */
 async function useOrders(db: Client, from: number, to: number): Promise<void> {
   for (let first = from; first < to; first += 100)
@@ -22,13 +25,13 @@ test('are bounded; tokens keep rising and stay small, and a holder keeps its key
   await using cluster = await testCluster({ machine: () => new KeyValueStore() })
   await using db = await connect(cluster.replica(1))
   await db.put('locks/hot/token', `${2 ** 40}`)
-  await using held = await db.lock('held')
-  await using leader = await db.elect('scheduler')
+  await using held = await db.lock('held', { ttlMs: HOUR_MS })
+  await using leader = await db.elect('scheduler', { ttlMs: HOUR_MS })
   await useOrders(db, 0, 2 * MAX_KEYS)
-  await cluster.advance(2000)
+  await cluster.advance(10_000)
   let count = 0
   for (let after: string | null = ''; after !== null;) {
-    const page: KeysPage = await db.keys('locks/', { after })
+    const page: KeysPage = await db.keys({ prefix: 'locks/', after })
     count += page.keys.length
     after = page.next
   }
