@@ -81,9 +81,10 @@ async function runHolding(word: string, given: ParsedInput<CommonFlags>, take: T
   } catch (error) {
     if (asked.signal.aborted) end = asked.signal.reason
     else end = reportedEnd(word, error as NodeJS.ErrnoException)
+  } finally {
+    command.close()
   }
   clearTimeout(waiting)
-  command.close()
   onSignal = endBy
   // Closing the client releases the lock.
   const isSlow = end === LockExit.lost || asked.signal.aborted
