@@ -1,10 +1,9 @@
 import { type Runtime, systemRuntime } from '../../../consensus/base/runtime.ts'
-import { encodeGroup } from '../../../consensus/execution/groups.ts'
 import type { GroupResponse, Requests } from '../../../consensus/node/base/requests.ts'
 import { fromLatin1, latin1 } from '../../../core/base/bytes.ts'
-import { sizesCommand } from '../../../store/encoding/queries.ts'
 import type { KeyWatch } from '../../../store/keyspace/key-watches.ts'
 import { localKeys } from '../../../store/requests.ts'
+import { SharedRead } from './shared-read.ts'
 
 /**
  * What a blocked client waits for: list or sorted-set elements, each of which goes to one client, or stream entries.
@@ -46,36 +45,30 @@ function lineOf({ type, group }: BlockedClient): string {
 }
 
 /**
- * The minimum interval between two reads that confirm timeouts: thousands of idle workers would otherwise cause one per
- * ms. Redis checks timeouts at the same interval.
- */
-const CONFIRM_MS = 100
-
-/**
  * The blocked clients of one replica, which sees all writes. When a key has data, as many clients retry their commands
  * as there are elements (or undelivered entries, for a consumer group), in arrival order. Between replicas, the log
  * decides which client gets an element; a client that gets nothing stays blocked and keeps its position.
  */
 export class BlockedClients {
   readonly #replica: Requests
-  readonly #runtime: Runtime
   readonly #queues = new Map<string, Queue>()
   readonly #changed = new Set<Queue>()
   /** The waiters whose timeouts have expired, pending confirmation that there is no data for them. */
-  readonly #timedOut = new Set<BlockedClient>()
-  #isConfirmDue = false
-  #confirmedMs = Number.NEGATIVE_INFINITY
+  readonly #timedOut: SharedRead<BlockedClient>
+  /** The waiters that have made no attempt, pending confirmation that none of their keys has another type. */
+  readonly #unchecked: SharedRead<BlockedClient>
 
   constructor(replica: Requests, runtime: Runtime = systemRuntime) {
-    this.#runtime = runtime
     this.#replica = replica
+    this.#timedOut = new SharedRead(replica, runtime, (waiter, response) => this.#onTimedOut(waiter, response))
+    this.#unchecked = new SharedRead(replica, runtime, (waiter, response) => this.#onChecked(waiter, response))
   }
 
-  /** The number of blocked clients. */
+  /** The number of blocked clients. These stay blocked if a key gets another type. */
   get count(): number {
     const lines = [...this.#queues.values()].flatMap((queue) => [...queue.lines.values()])
     const all = new Set(lines.flatMap((line) => [...line]))
-    return [...all].filter(({ isInFlight }) => !isInFlight).length
+    return [...all].filter((waiter) => !waiter.isInFlight && !this.#unchecked.waiters.has(waiter)).length
   }
 
   /** Enqueues the waiter, which may then send its command or {@link wait}. */
@@ -88,9 +81,14 @@ export class BlockedClients {
     this.#attempts(waiter)
   }
 
-  /** Blocks a waiter that found no data. Calls `woken` when there is data, or after {@link end}. */
-  wait(waiter: BlockedClient): void {
+  /**
+   * Blocks a waiter that found no data. Calls `woken` when there is data, or after {@link end}.
+   *
+   * @param isUnchecked it has seen only the local state, which may lack a key of another type. Then it is woken too.
+   */
+  wait(waiter: BlockedClient, isUnchecked = false): void {
     waiter.isInFlight = false
+    if (isUnchecked) this.#unchecked.add(waiter)
     // Data may have arrived since the last attempt.
     const name = lineOf(waiter)
     if (name !== READERS) for (const queue of this.#queuesOf(waiter)) this.#serve(queue, name)
@@ -99,7 +97,8 @@ export class BlockedClients {
 
   /** Removes a waiter that has been served, or has given up. */
   leave(waiter: BlockedClient): void {
-    this.#timedOut.delete(waiter)
+    this.#timedOut.waiters.delete(waiter)
+    this.#unchecked.waiters.delete(waiter)
     const queues = this.#queuesOf(waiter)
     const name = lineOf(waiter)
     for (const { key, watch, lines, seen } of queues) {
@@ -119,28 +118,25 @@ export class BlockedClients {
    */
   end(waiter: BlockedClient): void {
     this.#timedOut.add(waiter)
-    if (this.#isConfirmDue) return
-    this.#isConfirmDue = true
-    this.#runtime.after(Math.max(0, this.#confirmedMs + CONFIRM_MS - this.#runtime.now()), () => this.#confirm())
   }
 
-  /**
-   * A linearizable read of all keys brings in every acknowledged write; a read of one key would cover only that key.
-   */
-  #confirm(): void {
-    this.#isConfirmDue = false
-    const timedOut = [...this.#timedOut]
-    if (timedOut.length === 0) return
-    this.#confirmedMs = this.#runtime.now()
-    this.#replica.read(encodeGroup([sizesCommand()]), 'linearizable', (response) => {
-      for (const waiter of timedOut) {
-        if (!this.#timedOut.delete(waiter) || waiter.isInFlight) continue
-        if (response.outcome !== 'done' && this.#replica.isChanging) this.end(waiter)
-        else if (response.outcome !== 'done') waiter.woken(response)
-        else if (this.#hasSomething(waiter)) this.#ask(waiter)
-        else waiter.woken('timeout')
-      }
-    })
+  #onTimedOut(waiter: BlockedClient, response: GroupResponse): void {
+    if (waiter.isInFlight) return
+    if (response.outcome !== 'done' && this.#replica.isChanging) this.end(waiter)
+    else if (response.outcome !== 'done') waiter.woken(response)
+    else if (this.#hasSomething(waiter)) this.#ask(waiter)
+    else if (this.#unchecked.waiters.has(waiter) && this.#hasOtherType(waiter)) this.#ask(waiter)
+    else waiter.woken('timeout')
+  }
+
+  #onChecked(waiter: BlockedClient, { outcome }: GroupResponse): void {
+    if (outcome !== 'done') this.#unchecked.add(waiter)
+    else if (this.#hasOtherType(waiter)) this.#ask(waiter)
+  }
+
+  #hasOtherType({ keys, type }: BlockedClient): boolean {
+    const local = localKeys(this.#replica)
+    return keys.some((key) => local?.has(key) && local.typeOf(key) !== type)
   }
 
   #queuesOf({ keys }: BlockedClient): Queue[] {
@@ -188,6 +184,7 @@ export class BlockedClients {
   }
 
   #ask(waiter: BlockedClient): void {
+    this.#unchecked.waiters.delete(waiter)
     this.#attempts(waiter)
     waiter.woken('ask')
   }

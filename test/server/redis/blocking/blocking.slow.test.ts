@@ -256,8 +256,6 @@ test('consumers are woken when their group is moved back, and behind one that re
 test('a client stays blocked when its key gets another type, and fails where Redis does', async () => {
   const other = clientOf(0)
   assert.is(await other.ask('set text value'), '+OK')
-  // A blocking pop starts from the state of its replica, which this read brings up to date.
-  assert.is(await clientOf(1).ask('exists text'), ':1')
   assert.match(await clientOf(1).ask('blpop text 0'), /^-WRONGTYPE/)
   const waiting = await waits(1, 'blpop later 0')
   for (const line of ['set later value', 'del later', 'rpush later a']) await other.ask(line)
