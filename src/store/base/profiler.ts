@@ -1,4 +1,4 @@
-// Measures commands for INFO and SLOWLOG. Only the replica that responds does so, and no result depends on it.
+// Observes commands for the Redis port. Only the replica that responds does so, and no result depends on it.
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { meter } from './meter.ts'
 
@@ -30,6 +30,8 @@ export class CommandProfile {
   operationsMs: number[] | null = null
   /** The commands that scripts have called, by name; null if there were none. */
   scriptCalls: Map<string, CallTotals> | null = null
+  /** The expiry time that the key of a pop had, in ms since 1970; 0 for none. A put-back restores it. */
+  poppedExpiryMs = 0
   /** Returns the monotonic time in ms. */
   readonly now: () => number
 

@@ -48,7 +48,10 @@ function call(keyspace: Keyspace, command: DataCommand): boolean {
   charge(command)
   keyspace.events?.declare(command.definition.event ?? null)
   const context = new CommandContext(keyspace, command, reply)
-  if (executing.profile !== null) countLookups(executing.profile, command, context)
+  if (executing.profile !== null) {
+    if (command.definition.pops === null) countLookups(executing.profile, command, context)
+    else executing.profile.poppedExpiryMs = meter.unmetered(() => firstExpiry(keyspace, command))
+  }
   // A write may find an error, or read the time, after its first change. A deletion does not, and its undo log would
   // have no limit.
   if (command.definition.isWrite && !command.definition.onlyDeletes) runAtomically(keyspace, command, context)
@@ -78,6 +81,15 @@ function countLookups(profile: CommandProfile, { definition, keys }: DataCommand
         profile.addLookup(context.keyspace.find(key, 0, key.length) >= 0)
     })
   }
+}
+
+/** The expiry time of the first key that exists, which is the one that a pop takes from; 0 for none. */
+function firstExpiry(keyspace: Keyspace, { keys }: DataCommand): number {
+  for (const key of keys) {
+    const record = keyspace.find(key, 0, key.length)
+    if (record >= 0) return keyspace.records.expiresAt(record)
+  }
+  return 0
 }
 
 function runAtomically({ undo }: Keyspace, command: DataCommand, context: CommandContext): void {

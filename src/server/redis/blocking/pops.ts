@@ -3,8 +3,9 @@ import { LATEST_FORMAT } from '../../../store/base/format.ts'
 import { readDataCommand } from '../../../store/commands/decoding.ts'
 import { shown } from '../../../store/commands/handler/command-context.ts'
 import type { DataCommand, Pop } from '../../../store/commands/handler/definition.ts'
-import { ResultOutcome } from '../../../store/encoding/command-results.ts'
-import { ITEM_HEADER_BYTES, MAX_VALUE_BYTES } from '../../../store/encoding/commands.ts'
+import { itemsOf, keysOf as keysOfItem } from '../../../store/commands/operations.ts'
+import { ResultOutcome, readResult, readTransactionResult } from '../../../store/encoding/command-results.ts'
+import { branchCommand, ITEM_HEADER_BYTES, isList, MAX_VALUE_BYTES } from '../../../store/encoding/commands.ts'
 import { dataCommand } from '../../../store/encoding/data-command.ts'
 import { textsOf } from '../resp/reply-texts.ts'
 
@@ -13,8 +14,9 @@ import { textsOf } from '../resp/reply-texts.ts'
  *
  * @param pop a data command whose definition has `pops`
  * @param result its result; the commands do not share its memory
+ * @param expiryMs the expiry time that its key had, in ms since 1970; 0 for none
  */
-export function inverseOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
+export function inverseOf(pop: Uint8Array, result: Uint8Array, expiryMs: number): Uint8Array[] {
   const texts = result[0] === ResultOutcome.done ? textsOf(result.subarray(1)) : []
   if (texts.length === 0) return []
   const { definition, keys, args } = decode(pop)
@@ -25,14 +27,28 @@ export function inverseOf(pop: Uint8Array, result: Uint8Array): Uint8Array[] {
   const push = isLeft ? 'lpush' : 'rpush'
   // The last element that was popped is pushed first. Reversing also puts each score before its member, as ZADD wants.
   texts.reverse()
-  if (from !== 'scores') return inChunks(texts, 1).map((chunk) => dataCommand(push, [key], chunk))
   // A member that was added again in the meantime keeps its newer score.
-  return inChunks(texts, 2).map((chunk) => dataCommand('zadd', [key], ['NX', ...chunk]))
+  const adds =
+    from === 'scores'
+      ? inChunks(texts, 2).map((chunk) => dataCommand('zadd', [key], ['NX', ...chunk]))
+      : inChunks(texts, 1).map((chunk) => dataCommand(push, [key], chunk))
+  if (expiryMs === 0) return adds
+  // A key that exists keeps its own TTL: the elements of others must not expire by that of an earlier key.
+  const expire = dataCommand('pexpireat', [key], [String(expiryMs)])
+  return adds.map((add) => branchCommand({ key, absent: true }, [add, expire], [add]))
+}
+
+/** Whether the result of a command from {@link inverseOf} says that its elements were not added. */
+export function hasFailed(command: Uint8Array, result: Uint8Array): boolean {
+  const added = isList(command[0] as number) ? readTransactionResult(result).results[0] : readResult(result)
+  return added?.outcome !== ResultOutcome.done || latin1(added.value, 0, 1) === '-'
 }
 
 /** The keys of a pop or of its inverse, as clients name them. */
 export function keysOf(command: Uint8Array): string[] {
-  return decode(command).keys.map((key) => Buffer.from(shown(key)).toString())
+  return [...itemsOf(command, 0, command.length)]
+    .flatMap(keysOfItem)
+    .map(({ key }) => Buffer.from(shown(key)).toString())
 }
 
 function decode(command: Uint8Array): DataCommand {

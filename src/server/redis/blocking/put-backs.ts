@@ -8,14 +8,14 @@ import {
   type Requests,
   whenSettled,
 } from '../../../consensus/node/base/requests.ts'
-import { latin1 } from '../../../core/base/bytes.ts'
+import type { CommandProfile } from '../../../store/base/profiler.ts'
 import { ResultOutcome } from '../../../store/encoding/command-results.ts'
-import { inverseOf, keysOf } from './pops.ts'
+import { hasFailed, inverseOf, keysOf } from './pops.ts'
 
 /** The delay before a request that was refused, or whose outcome is unknown, is sent again. */
 const RETRY_MS = 100
 
-/** A batch is closed when it reaches one of these limits. */
+/** The limits of a batch with several commands. */
 const MAX_BATCH_COMMANDS = 1024
 const MAX_BATCH_BYTES = 1 << 20
 
@@ -80,8 +80,8 @@ export class PutBacks {
   }
 
   /** Takes a pop whose reply is certainly never sent, and its result. Pops must be added in their execution order. */
-  add(pop: Uint8Array, result: Uint8Array): void {
-    this.#stack.push(...inverseOf(pop, result).reverse())
+  add(pop: Uint8Array, result: Uint8Array, profile?: CommandProfile | null): void {
+    this.#stack.push(...inverseOf(pop, result, profile?.poppedExpiryMs ?? 0).reverse())
     this.#start()
   }
 
@@ -117,11 +117,10 @@ export class PutBacks {
 
   #nextBatch(session: Uint8Array, acknowledged: number): Batch {
     const commands: Uint8Array[] = []
-    for (let bytes = 0; bytes < MAX_BATCH_BYTES && commands.length < MAX_BATCH_COMMANDS;) {
-      const command = this.#stack.pop()
-      if (command === undefined) break
-      commands.push(command)
-      bytes += command.length
+    for (let bytes = 0; this.#stack.length > 0 && commands.length < MAX_BATCH_COMMANDS;) {
+      bytes += (this.#stack.at(-1) as Uint8Array).length
+      if (bytes > MAX_BATCH_BYTES && commands.length > 0) break
+      commands.push(this.#stack.pop() as Uint8Array)
     }
     const group = encodeGroup(commands, { session, first: acknowledged + 1, acknowledged })
     return { commands, group, mayBeApplied: false }
@@ -139,17 +138,18 @@ export class PutBacks {
     this.#retry()
   }
 
-  /** Ends the batch; returns false if it has to be sent again. */
+  /** Ends the batch. Returns false if it has to be sent again, or if some of its commands lacked the agreed time. */
   #settle({ commands, mayBeApplied }: Batch, results: ResultReader): boolean {
     const expired: Uint8Array[] = []
     const failed: Uint8Array[] = []
+    const untimed: Uint8Array[] = []
     for (const command of commands) {
       results.next()
       const { status, result } = results
       if (status === Status.refused || status === Status.deferred) return false
       if (status === Status.expired) expired.push(command)
-      else if (result.length > 0 && (result[0] !== ResultOutcome.done || latin1(result, 1, 2) === '-'))
-        failed.push(command)
+      else if (result[0] === ResultOutcome.noTime) untimed.push(command)
+      else if (result.length > 0 && hasFailed(command, result)) failed.push(command)
     }
     this.#batch = null
     this.#report('warn', failed, 'the key holds another type now')
@@ -158,7 +158,8 @@ export class PutBacks {
     // A new session would not know whether an earlier attempt was applied.
     if (mayBeApplied) this.#report('warn', expired, 'the session expired while the outcome was unknown')
     else this.#stack.push(...expired.reverse())
-    return true
+    this.#stack.push(...untimed.reverse())
+    return untimed.length === 0
   }
 
   #retry(): void {

@@ -228,7 +228,7 @@ export class Pipeline {
 
   #onResponse(flight: Flight, response: GroupResponse | null): void {
     if (flight.isRecalled) return
-    if (this.isSettling && response?.outcome === 'unknown' && response.onSettled !== undefined)
+    if (response?.outcome === 'unknown' && response.onSettled !== undefined && this.#awaitsOutcome(flight))
       return response.onSettled((last) => this.#onResponse(flight, last))
     const isImmediate = flight === this.first && this.#listener.repliesAtOnce(flight.group)
     flight.response = isImmediate || response === null ? response : retained(response)
@@ -255,6 +255,11 @@ export class Pipeline {
     const { length } = flight.group.plans
     this.#usualBytes += (bytes - length * this.#usualBytes) / Math.max(length, AVERAGED_PLANS)
     this.#listener.responded(flight)
+  }
+
+  /** Whether the client waits for the final response, instead of learning that the outcome is unknown. */
+  #awaitsOutcome({ group }: Flight): boolean {
+    return this.isSettling || (this.#port.replica.notReady === null && group.plans.some(({ consumes }) => consumes))
   }
 
   #onSettled(flight: Flight, response: GroupResponse): void {

@@ -235,8 +235,8 @@ export class PlanGroup {
 
   /** The client never gets these results of the group: puts back what its pops have removed. */
   putBack(groupResults: Uint8Array, putBacks: PutBacks): void {
-    for (const [plan, { status, result }] of this.#withResults(groupResults)) {
-      if (plan.isPop && status === Status.applied) putBacks.add(commandOf(plan) as Uint8Array, result)
+    for (const [plan, { status, result }, profile] of this.#withResults(groupResults)) {
+      if (plan.isPop && status === Status.applied) putBacks.add(commandOf(plan) as Uint8Array, result, profile)
     }
   }
 
@@ -255,13 +255,14 @@ export class PlanGroup {
     for (const plan of this.plans) if (plan.leadsWrites) plan.publish?.(NONE)
   }
 
-  /** Yields each plan that has a store command, with a reader that is at its result. */
-  *#withResults(groupResults: Uint8Array): Iterable<readonly [Plan, ResultReader]> {
+  /** Yields each plan that has a store command, with a reader that is at its result, and with its profile. */
+  *#withResults(groupResults: Uint8Array): Iterable<readonly [Plan, ResultReader, CommandProfile | undefined]> {
     const results = new ResultReader(groupResults)
+    let executed = 0
     for (const plan of this.plans) {
       if (commandOf(plan) === undefined) continue
-      advance(results, plan)
-      yield [plan, results]
+      executed += advance(results, plan)
+      yield [plan, results, this.profiles[executed - 1]]
     }
   }
 
@@ -458,7 +459,7 @@ export function write(plan: Plan, result: Uint8Array, out: RespWriter, profile?:
   const { outcome, results } = resultsOf(plan, result)
   const isStale = outcome === ResultOutcome.staleView
   if (isStale && plan.staleViews !== MAX_STALE_VIEWS) return { ...plan, staleViews: (plan.staleViews ?? 0) + 1 }
-  const next = outcome === ResultOutcome.done ? (plan.more?.(result, results) ?? null) : null
+  const next = outcome === ResultOutcome.done ? (plan.more?.(result, results, profile) ?? null) : null
   if (next !== null) return next
   if (outcome === ResultOutcome.done) replyOf(plan, results, out, result)
   else if ((isStale || outcome === ResultOutcome.unmet) && plan.unmet !== undefined) plan.unmet(out)

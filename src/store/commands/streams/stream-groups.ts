@@ -101,6 +101,7 @@ export const STREAM_GROUPS: Declarations = {
     ],
     event: null,
     blocks: { type: 'stream', hasGroup: true },
+    consumes: true,
     countsHitsIf: () => true,
     run: read,
   },

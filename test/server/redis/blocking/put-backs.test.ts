@@ -2,7 +2,14 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Runtime, systemRuntime } from '../../../../src/consensus/base/runtime.ts'
 import { BatchExecution, UNLIMITED } from '../../../../src/consensus/execution/batch-execution.ts'
-import { assignSessionName, encodeGroup, GROUP_KIND_AT, GroupKind } from '../../../../src/consensus/execution/groups.ts'
+import { GroupReader } from '../../../../src/consensus/execution/group-reader.ts'
+import {
+  assignSessionName,
+  encodeGroup,
+  GROUP_KIND_AT,
+  GroupKind,
+  MAX_GROUP_BYTES,
+} from '../../../../src/consensus/execution/groups.ts'
 import { onlyResult, ResultWriter } from '../../../../src/consensus/execution/results.ts'
 import { SessionRegistry } from '../../../../src/consensus/execution/sessions.ts'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
@@ -10,6 +17,7 @@ import type { Respond } from '../../../../src/consensus/node/base/requests.ts'
 import { latin1 } from '../../../../src/core/base/bytes.ts'
 import { PutBacks } from '../../../../src/server/redis/blocking/put-backs.ts'
 import { textsOf } from '../../../../src/server/redis/resp/reply-texts.ts'
+import { CommandProfile } from '../../../../src/store/base/profiler.ts'
 import { deleteCommand, MAX_VALUE_BYTES, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { dataCommand } from '../../../../src/store/encoding/data-command.ts'
 import { storedKey } from '../../../../src/store/encoding/databases.ts'
@@ -18,7 +26,10 @@ import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 const test = suite('putting back popped elements')
 
 /** What happens to one attempt of a put-back: `applied` and `dropped` are both reported as unknown. */
-type Fault = 'refused' | 'applied' | 'dropped' | 'session expires'
+type Fault = 'refused' | 'applied' | 'dropped' | 'session expires' | 'no time'
+
+const NOW_MS = 1e12
+const EXPIRY_MS = NOW_MS + 1000
 
 /** A store with sessions, behind a replica that follows a list of faults, on virtual time. */
 class Cluster {
@@ -26,7 +37,8 @@ class Cluster {
   readonly warnings: unknown[] = []
   readonly putBacks: PutBacks
   readonly #sessions = new SessionRegistry()
-  readonly #run = new BatchExecution(new KeyValueMachine(), this.#sessions, 1, () => false)
+  readonly #machine = new KeyValueMachine()
+  readonly #run = new BatchExecution(this.#machine, this.#sessions, 1, () => false)
   readonly #due: (() => void)[] = []
   #opened = 0
   #session = ''
@@ -55,8 +67,8 @@ class Cluster {
   }
 
   /** Applies a pop whose reply no client gets. */
-  lose(pop: Uint8Array): void {
-    this.putBacks.add(pop, this.apply(pop))
+  lose(pop: Uint8Array, poppedExpiryMs = 0): void {
+    this.putBacks.add(pop, this.apply(pop), Object.assign(new CommandProfile(() => 0), { poppedExpiryMs }))
   }
 
   settle(): void {
@@ -70,7 +82,12 @@ class Cluster {
       this.#session = latin1(onlyResult(results))
       return respond({ outcome: 'done', results })
     }
+    assert.ok(group.length <= MAX_GROUP_BYTES)
     const fault = this.faults.shift()
+    const reader = new GroupReader()
+    reader.open(group, 0)
+    const now = () => (fault === 'no time' ? null : NOW_MS)
+    while (reader.next()) this.#machine.stamp(group, reader.commandStart, reader.commandEnd, now)
     if (fault === 'session expires') this.#sessions.expire(this.#session)
     if (fault === 'applied') this.#execute(group)
     if (fault === 'refused') respond({ outcome: 'refused', code: 'not_ready', message: '' })
@@ -137,6 +154,26 @@ test('pops that are lost together are put back in their old order, also with the
   for (const element of elements) assert.ok(cluster.ask('lpop', 'q')[0] === element)
 })
 
+test('so are those of a key with a TTL, whose commands are twice as large', () => {
+  const cluster = new Cluster()
+  const elements = [...'abcd'].map((letter, at) => letter.repeat(at === 1 ? MAX_VALUE_BYTES : MAX_VALUE_BYTES / 2 - 8))
+  for (const element of elements) cluster.ask('rpush', 'q', element)
+  cluster.lose(dataCommand('lpop', ['q'], ['3']), EXPIRY_MS)
+  cluster.lose(LPOP, EXPIRY_MS)
+  cluster.settle()
+  for (const element of elements) assert.ok(cluster.ask('lpop', 'q')[0] === element)
+})
+
+test('a put-back that restores a TTL waits for the agreed time', () => {
+  const cluster = new Cluster()
+  cluster.ask('rpush', 'q', 'a', 'b')
+  cluster.faults.push('no time', 'no time')
+  for (let i = 0; i < 2; i++) cluster.lose(LPOP, EXPIRY_MS)
+  cluster.settle()
+  assert.equal([cluster.ask('lrange', 'q', '0', '-1'), cluster.faults, cluster.warnings], [['a', 'b'], [], []])
+  assert.is(latin1(cluster.apply(dataCommand('pexpiretime', ['q'])).subarray(1)), `:${EXPIRY_MS}\r\n`)
+})
+
 test('a put-back is retried until it is applied, and is never applied twice', () => {
   const cluster = new Cluster()
   cluster.ask('rpush', 'q', 'a', 'b')
@@ -167,11 +204,12 @@ test('a put-back that may have been applied is not repeated in a new session', (
 
 test('a put-back that fails is logged and does not hold up later ones', () => {
   const cluster = new Cluster()
-  cluster.ask('rpush', 'q', 'a')
+  cluster.ask('rpush', 'q', 'a', 'with a TTL')
   cluster.lose(LPOP)
+  cluster.lose(LPOP, EXPIRY_MS)
   cluster.apply(putCommand('q', 'text'))
   cluster.settle()
-  assert.equal(cluster.warnings, [{ commands: 1, keys: ['q'], reason: 'the key holds another type now' }])
+  assert.equal(cluster.warnings, [{ commands: 2, keys: ['q'], reason: 'the key holds another type now' }])
   cluster.apply(deleteCommand('q'))
   cluster.ask('rpush', 'q', 'b')
   cluster.lose(LPOP)
