@@ -142,7 +142,7 @@ function publish(call: RedisCall, kind: ChannelKind): Plan | null {
     if (call.followsUnsent) return null
     const message = { kind, channel, payload, lane: port.deliveries.laneOf(session), after: session.lastNotice }
     const plan = writing([publishCommand(message)], (out) => out.integer(port.counts.receivers(kind, channel)))
-    return { ...plan, isLong: true }
+    return { ...plan, isLong: true, isMessage: true }
   }
   session.unsent = call
   let reply: number | string | undefined

@@ -13,6 +13,7 @@ import { Accounting, READ_AHEAD_BYTES, STEP_BYTES } from './accounting.ts'
 import { ConnectionDrain } from './drain.ts'
 import type { Flight } from './flight.ts'
 import { Input } from './input.ts'
+import { LastMessages } from './last-messages.ts'
 import { Output } from './output.ts'
 import type { ClientSocket, ConnectionParts } from './parts.ts'
 import { Pipeline } from './pipeline.ts'
@@ -98,6 +99,7 @@ export class RedisConnection implements Wire {
       responded: (flight) => this.#onResponse(flight),
       resume,
       guard: (act) => this.#guard(act),
+      lastMessages: (flights) => this.#lastMessages(flights),
       lostOrder: () => this.#drain.closeWhenIdle(),
     })
     const parts: ConnectionParts = {
@@ -242,6 +244,13 @@ export class RedisConnection implements Wire {
     this.#read()
   }
 
+  /** No input runs if this side has closed the connection, or behind a command that runs alone and has not ended. */
+  #lastMessages(flights: readonly Flight[]): LastMessages | null {
+    if (this.session.isClosing || flights.some(({ group }) => group.plans[0]?.isAlone)) return null
+    const group = this.#input.takeMessages()
+    return group.isEmpty ? null : new LastMessages(group, flights, this.#options.requesters.of(this.session))
+  }
+
   #advance(): void {
     this.#guard(() => this.#processInput())
     this.#options.flush()
@@ -254,9 +263,9 @@ export class RedisConnection implements Wire {
     } catch (error) {
       const { out, failed } = this.#options
       failed(error as Error)
+      this.session.isClosing = true
       this.#pipeline.abort()
       this.#replies.unwritten = null
-      this.session.isClosing = true
       out.rewind(0)
       out.error(`ERR internal: ${(error as Error).message}`)
       this.#replies.send(out.take())

@@ -2,7 +2,7 @@ import { MIN_QUANTUM_WORK } from '../../../consensus/flow/work.ts'
 import type { CallContext } from '../planning/call.ts'
 import { PendingCall } from '../planning/call-recorder.ts'
 import { planOf } from '../planning/execute.ts'
-import type { PlanGroup } from '../planning/group.ts'
+import { PlanGroup } from '../planning/group.ts'
 import { alone, type Plan, refused } from '../planning/plan.ts'
 import { type Args, CHUNK_BYTES, RespProtocolError, SKIPPED } from '../resp/parser.ts'
 import { type Accounting, GROUP_BYTES, READ_AHEAD_BYTES } from './accounting.ts'
@@ -10,6 +10,8 @@ import type { ConnectionParts } from './parts.ts'
 
 /** This much input needs no quantum before the client has logged in. */
 const LOGIN_BYTES = 4 << 10
+
+const MESSAGE = /^s?publish$/i
 
 const NO_REPLY: Plan = alone(() => {})
 
@@ -116,6 +118,35 @@ export class Input {
       group.add(refused(`ERR ${error.message}`), session.principal)
     }
     pending.credit.arrived(group.bytes - oldBytes)
+  }
+
+  /** Plans the messages that precede all other waiting commands, for a connection that has broken. */
+  takeMessages(): PlanGroup {
+    const { session, pipeline } = this.#parts
+    const group = new PlanGroup()
+    group.onlyMessages = true
+    pipeline.pending.fill(group)
+    while (pipeline.pending.isEmpty && !group.isFull) {
+      const args = this.#nextReceived()
+      if (args?.[0] === undefined || !MESSAGE.test(args[0].toString('latin1', 0, 16))) break
+      const plan = planOf(args, this.#parts.parser.isTooLong, this.#logging)
+      if (plan === null || (plan.isMessage && !group.add(plan, session.principal))) break
+    }
+    return group
+  }
+
+  /** The next command if it is complete and well-formed. A closed account can reserve nothing for a large one. */
+  #nextReceived(): Args | null {
+    const { parser } = this.#parts
+    try {
+      let args = this.#pendingArgs ?? parser.next()
+      this.#pendingArgs = null
+      for (; args === null && parser.lackingBytes > 0; args = parser.next()) parser.allow(parser.lackingBytes)
+      return args
+    } catch (error) {
+      if (error instanceof RespProtocolError) return null
+      throw error
+    }
   }
 
   /**

@@ -11,6 +11,7 @@ import { localKeys } from '../../../store/requests.ts'
 import type { Port } from '../planning/call.ts'
 import { type FollowUp, PlanGroup } from '../planning/group.ts'
 import { Flight, retained, UndeliveredPops } from './flight.ts'
+import type { LastMessages } from './last-messages.ts'
 import { bytesOf, PendingPlans } from './pending-plans.ts'
 import { Retries } from './retries.ts'
 
@@ -44,6 +45,8 @@ export interface PipelineListener {
   resume(): void
   /** A write may take effect at any later time, so the connection must close. */
   lostOrder(): void
+  /** Called when the pipeline is aborted with writes in flight. Null if no message waits behind the flights. */
+  lastMessages(flights: readonly Flight[]): LastMessages | null
   /** Runs code whose errors must close this connection, and not reach the replica. */
   guard(act: () => void): void
 }
@@ -83,6 +86,7 @@ export class Pipeline {
   #repeats: 'late' | 'large' | null = null
   /** The groups of writes that were reported as unknown, and may still execute. */
   #unsettled = 0
+  #lastMessages: LastMessages | null = null
   readonly #signal = { aborted: false }
 
   constructor(port: Pick<Port, 'replica' | 'runtime' | 'putBacks'>, account: Account, listener: PipelineListener) {
@@ -275,7 +279,12 @@ export class Pipeline {
     this.#listener.guard(() => {
       flight.publish()
       this.#undelivered.putBackIfEnded()
+      this.#settleLastMessages()
     })
+  }
+
+  #settleLastMessages(): void {
+    if (this.#lastMessages?.settle(this.#port.replica)) this.#lastMessages = null
   }
 
   /** Call this before the replies of the {@link first} flight are written. No group may be added until {@link end}. */
@@ -344,6 +353,11 @@ export class Pipeline {
     // The cause of the abort may be a result that cannot be decoded.
     for (const flight of flights) this.#listener.guard(() => flight.publish())
     this.#undelivered.putBackIfEnded()
+    if (!hasWrites) return
+    this.#listener.guard(() => {
+      this.#lastMessages = this.#listener.lastMessages(flights)
+      this.#settleLastMessages()
+    })
   }
 
   /** Sends the messages of the executed writes now, instead of with their replies. */

@@ -97,6 +97,8 @@ export class PlanGroup {
   /** Whether plans that read and plans that write must not share the group, and whether they do. */
   separatesReads = false
   isMixed = false
+  /** Whether the group takes only plans with {@link Plan.isMessage}. */
+  onlyMessages = false
   readonly plans: Plan[] = []
   readonly commands: Uint8Array[] = []
   /** The replica fills in the profile of each store command that it executes. */
@@ -174,6 +176,7 @@ export class PlanGroup {
    */
   add(plan: Plan, principal: Principal | null): boolean {
     if ((plan.isAlone || plan.leadsReads) && !this.isEmpty) return false
+    if (this.onlyMessages && plan.isMessage !== true) return false
     if (!plan.reads && (this.isRepeat || this.holdsWrites || this.#leadsWrites || this.plans[0]?.leadsReads))
       return false
     const command = commandOf(plan)
@@ -248,6 +251,16 @@ export class PlanGroup {
       const { outcome, results } = resultsOf(plan, result)
       if (outcome === ResultOutcome.done && !NOT_RUN.includes(result[0] as number)) plan.publish(results)
     }
+  }
+
+  /** Whether these results show that each write has run, and needs no further attempt. */
+  isApplied(groupResults: Uint8Array): boolean {
+    for (const [plan, { status, result }] of this.#withResults(groupResults)) {
+      if (plan.reads) continue
+      if (status !== Status.applied && status !== Status.kept) return false
+      if (NOT_RUN.includes(result[0] as number) || result[0] === ResultOutcome.staleView) return false
+    }
+    return true
   }
 
   /** The client gets no replies, and a later write may be applied: sends the messages that precede it. */
