@@ -427,6 +427,10 @@ export class Follower implements Service, FollowerPort {
     return true
   }
 
+  hasLastNotice(): boolean {
+    return true
+  }
+
   onBroadcast(): () => void {
     return () => {}
   }

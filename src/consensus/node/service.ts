@@ -248,6 +248,10 @@ export class ReplicaService implements Service {
     return this.#runner.shared.notices.has(id)
   }
 
+  hasLastNotice(member: number): boolean {
+    return this.#runner.shared.notices.hasLast(member)
+  }
+
   onBroadcast(listener: BroadcastListener, onLoss: LossListener = () => {}, onRemoval = () => {}): () => void {
     const { notice, noticeLoss, removal } = this.#runner.shared.listeners
     const stops = [notice.add(listener), noticeLoss.add(onLoss), removal.add(onRemoval)]

@@ -35,6 +35,7 @@ import { ClusterCounts } from './pubsub/cluster-counts.ts'
 import { Deliveries } from './pubsub/deliveries.ts'
 import { KeyspaceEvents } from './pubsub/keyspace.ts'
 import { atHost, atHostOf, type NoticeListener, Notices, type Responses } from './pubsub/notices.ts'
+import { SilentMembers } from './pubsub/silent-members.ts'
 import { partsOf } from './resp/address.ts'
 import { prepareLua } from './scripting/lua.ts'
 import { ScriptCache } from './scripting/script-cache.ts'
@@ -137,6 +138,7 @@ export class RedisPort implements Port, RedisServer {
   readonly channels: Channels
   readonly deliveries: Deliveries
   readonly counts: ClusterCounts
+  readonly silentMembers: SilentMembers
   readonly scripts = new ScriptCache()
   readonly waiters: BlockedClients
   readonly putBacks: PutBacks
@@ -192,6 +194,7 @@ export class RedisPort implements Port, RedisServer {
     this.#advertise = advertise
     this.#notices = new Notices(replica, this.#noticeListener, runtime)
     this.counts = new ClusterCounts(replica, runtime, this.channels, this.#notices)
+    this.silentMembers = new SilentMembers(this, this.#notices, (peer) => this.#disconnectSubscribers(peer, true))
     const lost = (source: Source) => {
       const clients = this.channels.disconnect(source)
       if (clients > 0) this.#warn({ clients }, 'disconnected subscribers: this replica has skipped messages')
@@ -293,12 +296,16 @@ export class RedisPort implements Port, RedisServer {
     replica.drain.ports.add(this)
     const onLoss = (peer: number, hasEnded: boolean) => {
       this.counts.recount(peer)
-      const clients = this.channels.disconnect('published', hasEnded ? peer : null)
-      if (clients > 0) this.#warn({ peer, clients }, 'disconnected subscribers: messages from a peer may be lost')
+      this.#disconnectSubscribers(peer, hasEnded)
     }
     this.#notices.start(this.#address, onLoss, () => {
       for (const connection of this.#connections.values()) connection.publishExecuted()
     })
+  }
+
+  #disconnectSubscribers(peer: number, hasEnded: boolean): void {
+    const clients = this.channels.disconnect('published', hasEnded ? peer : null)
+    if (clients > 0) this.#warn({ peer, clients }, 'disconnected subscribers: messages from a peer may be lost')
   }
 
   beginDrain(stage: DrainStage): () => boolean {
@@ -321,6 +328,7 @@ export class RedisPort implements Port, RedisServer {
     localKeys(this.replica)?.messages.listeners.delete(this.deliveries)
     this.deliveries.close()
     this.counts.close()
+    this.silentMembers.close()
     const closed = new Promise<void>((resolve) => this.#server.close(() => resolve()))
     for (const connection of this.#connections.values()) connection.leave(CLOSE_MS)
     this.#endHandshakes()
@@ -358,7 +366,10 @@ export class RedisPort implements Port, RedisServer {
   }
 
   readonly #noticeListener: NoticeListener = {
-    heard: (from) => this.counts.heard(from),
+    heard: (from) => {
+      this.counts.heard(from)
+      this.silentMembers.heard(from)
+    },
     published: (message, instance) => this.deliveries.plain(message, instance),
     counted: (from, subscriptions) => this.counts.received(from, subscriptions),
     askedForCounts: (from, isNew) => {

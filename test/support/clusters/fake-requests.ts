@@ -41,6 +41,7 @@ export class FakeRequests implements Requests {
   readonly lastNotice = null
   readonly hasExecuted = () => true
   readonly hasNotice = () => true
+  readonly hasLastNotice = () => false
   readonly drain = new Drain()
   readonly maxAllowances = new MaxAllowances()
   id: number | null

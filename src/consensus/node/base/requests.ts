@@ -479,6 +479,9 @@ export interface Requests {
   /** Whether a notice will not be delivered here any more: it was, or it is lost, or it is this member's own. */
   hasNotice(id: NoticeId): boolean
 
+  /** Whether a member has shut down cleanly, and all its notices have arrived here. */
+  hasLastNotice(member: number): boolean
+
   /**
    * Calls `listener` with each notice that other members {@link broadcast}. The bytes are read-only. Calls `onLoss`
    * if notices may have been lost, before any later one of their sender. Calls `onRemoval` when this replica is being

@@ -154,6 +154,11 @@ export class NoticeExchange implements TurnPart {
     return log !== undefined && (log.start === start ? log.last >= number : log.start > start)
   }
 
+  /** See `Requests.hasLastNotice`. */
+  hasLast(origin: number): boolean {
+    return (this.#logs.get(origin)?.nextStart ?? 0) > 0
+  }
+
   /** Announces that this process broadcasts nothing more, so that its restart or removal is not reported as a loss. */
   end(): void {
     const start = this.#host?.start() ?? null

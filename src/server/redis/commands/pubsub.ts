@@ -100,6 +100,7 @@ function subscribe(call: RedisCall, kind: SubscriptionKind): Plan {
     if (kind === 'patterns' && port.channels.patternCostWith(names) > MAX_PATTERN_COST)
       throw new RedisError(TOO_MANY_PATTERNS)
     port.listeners.add(session, () => session.wire.leave())
+    port.silentMembers.start()
     for (const name of names) {
       port.channels.add(kind, name, session)
       confirm(out, WORDS[kind], name, countOf(session, kind))
