@@ -17,9 +17,9 @@ export const CLOSED = new Failure('UNKNOWN the connection was closed')
 const CHUNK_BYTES = 64 << 10
 
 /** The start of a pub/sub message. */
-const MESSAGE = /^[*>]3\r\n\$7\r\nmessage\r\n/
+const MESSAGE = /^[*>](3\r\n\$7\r\n|4\r\n\$8\r\np)message\r\n/
 
-const payloadOf = (message: string) => (decode(`*${message.slice(1)}`, 0) as string[])[2] as string
+const payloadOf = (message: string) => (decode(`*${message.slice(1)}`, 0) as string[]).at(-1) as string
 
 /** A RESP2 connection without delay to a Redis port in virtual time. Calls may overlap. Strings are Latin-1. */
 export class SiteConnection {

@@ -16,7 +16,7 @@ const FIXED: Readonly<Record<string, string>> = {
   timeout: '0',
 }
 
-/** Settings that have no effect here. Clients can set them, and read them back. */
+/** Clients can set these, and read them back. Their only effect here is `Channels.notifiesWildcards`. */
 const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
   'busy-reply-threshold': '5000',
   'client-query-buffer-limit': '1073741824',
@@ -72,6 +72,7 @@ export function changeSetting(port: Port, name: string, value: string): void {
     if (/^-?\d+$/.test(value) && Number(value) >= min && Number(value) <= max) return Number(value)
     throw failure(`argument must be between ${min} and ${max} inclusive`)
   }
+  if (known === 'notify-keyspace-events') port.channels.notifiesWildcards = value !== ''
   if (Object.hasOwn(WITHOUT_EFFECT, known)) port.settings.set(known, value)
   else if (known === 'slowlog-log-slower-than') port.slowLog.thresholdUs = integer(-1, Number.MAX_SAFE_INTEGER)
   else if (known === 'slowlog-max-len') port.slowLog.maxLength = integer(0, MAX_SLOW_LOG_LENGTH)

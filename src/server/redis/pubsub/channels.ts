@@ -28,6 +28,20 @@ export function costOf(kind: SubscriptionKind, name: string): number {
   return COST_BYTES + name.length + effort * MAX_NAME_BYTES
 }
 
+/** The characters that end the literal prefix of a pattern. */
+const WILDCARD = /[*?[\\]/
+
+/**
+ * Whether a subscription is `meant` for keyspace notifications, or matches them only as a `wildcard` such as `*`. The
+ * clients of those expect none from a Redis with default settings.
+ */
+function keyspaceUse(kind: SubscriptionKind, name: string): 'meant' | 'wildcard' | 'none' {
+  if (name.startsWith(KEYSPACE_PREFIX)) return 'meant'
+  const at = kind === 'patterns' ? name.search(WILDCARD) : -1
+  if (at < 0 || !KEYSPACE_PREFIX.startsWith(name.slice(0, at))) return 'none'
+  return /__|key(space|event)/.test(name) ? 'meant' : 'wildcard'
+}
+
 function isOfSwitches(kind: SubscriptionKind, name: string): boolean {
   if (kind === 'patterns') return matches(Buffer.from(name, 'latin1'), Buffer.from(SWITCHED))
   return kind === 'channels' && name === SWITCHED
@@ -101,13 +115,15 @@ type Writer = (out: RespWriter, message: Buffer) => void
 export class Channels {
   /** The names whose counts have changed, oldest first. `ClusterCounts` removes those that it announces. */
   readonly changed: Map<string, Changed> = new Map()
+  /** Whether a client has set `notify-keyspace-events`, so that wildcards subscribe to keyspace notifications too. */
+  notifiesWildcards = false
   readonly #listeners = {
     channels: new Map<string, Set<RedisSession>>(),
     patterns: new Map<string, Set<RedisSession>>(),
     shardChannels: new Map<string, Set<RedisSession>>(),
   }
-  /** The number of subscriptions to keyspace notifications. */
-  #keyspaceCount = 0
+  /** The number of subscriptions by {@link keyspaceUse}. */
+  readonly #keyspaceCounts = { meant: 0, wildcard: 0, none: 0 }
   /** The number of subscriptions that match {@link SWITCHED}. */
   #switchCount = 0
   /** The total cost of the distinct patterns. */
@@ -135,7 +151,7 @@ export class Channels {
 
   /** Whether any client subscribes to keyspace notifications. */
   get hasKeyspaceSubscribers(): boolean {
-    return this.#keyspaceCount > 0
+    return this.#keyspaceCounts.meant > 0 || (this.notifiesWildcards && this.#keyspaceCounts.wildcard > 0)
   }
 
   /** Whether any client subscribes to Sentinel's master switches. */
@@ -151,7 +167,7 @@ export class Channels {
 
   add(kind: SubscriptionKind, name: string, session: RedisSession): void {
     if (session[kind].has(name)) return
-    if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount++
+    this.#keyspaceCounts[keyspaceUse(kind, name)]++
     if (isOfSwitches(kind, name)) this.#switchCount++
     session[kind].add(name)
     session.subscriptionCost += costOf(kind, name)
@@ -166,7 +182,7 @@ export class Channels {
 
   delete(kind: SubscriptionKind, name: string, session: RedisSession): void {
     if (!session[kind].delete(name)) return
-    if (name.startsWith(KEYSPACE_PREFIX)) this.#keyspaceCount--
+    this.#keyspaceCounts[keyspaceUse(kind, name)]--
     if (isOfSwitches(kind, name)) this.#switchCount--
     session.subscriptionCost -= costOf(kind, name)
     const listeners = this.#listeners[kind].get(name) as Set<RedisSession>
@@ -205,11 +221,16 @@ export class Channels {
     for (const kind of KINDS) {
       for (const [name, sessions] of this.#listeners[kind]) {
         const isPublished = kind === 'shardChannels' || (name !== SWITCHED && !ONLY_KEYSPACE.test(name))
-        if (!(source === 'published' ? isPublished : name.startsWith(KEYSPACE_PREFIX))) continue
+        if (!(source === 'published' ? isPublished : this.#isOfKeyspace(kind, name))) continue
         count += ended === null ? this.#disconnect(sessions) : this.#dismiss(sessions, ended)
       }
     }
     return count
+  }
+
+  #isOfKeyspace(kind: SubscriptionKind, name: string): boolean {
+    const use = keyspaceUse(kind, name)
+    return use === 'meant' || (use === 'wildcard' && this.notifiesWildcards)
   }
 
   #disconnect([...sessions]: Iterable<RedisSession>): number {

@@ -1,18 +1,18 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { systemRuntime } from '../../../../src/consensus/base/runtime.ts'
-import { Channels, type SubscriptionKind } from '../../../../src/server/redis/pubsub/channels.ts'
+import { Channels, type Source, type SubscriptionKind } from '../../../../src/server/redis/pubsub/channels.ts'
 import type { RedisSession } from '../../../../src/server/redis/state/session.ts'
 import { ALL_ROLES } from '../../../../src/store/encoding/roles.ts'
 import { FakeRequests } from '../../../support/clusters/fake-requests.ts'
 
 const test = suite('subscribers after a loss of published messages')
 
-function isDisconnected(kind: SubscriptionKind, name: string): boolean {
+function isDisconnected(kind: SubscriptionKind, name: string, source: Source = 'published'): boolean {
   const channels = new Channels(systemRuntime, new FakeRequests(0).budget, () => {})
   const subscriptions = { channels: new Set(), patterns: new Set(), shardChannels: new Set(), subscriptionCost: 0 }
   channels.add(kind, name, { ...subscriptions, wire: { close() {} } } as unknown as RedisSession)
-  return channels.disconnect('published') === 1
+  return channels.disconnect(source) === 1
 }
 
 test('those of keyspace notifications stay connected', () => {
@@ -26,6 +26,11 @@ test('those of other channels are disconnected, even if the name starts like tha
   assert.ok(isDisconnected('channels', '__keys:invalidate'))
   assert.ok(isDisconnected('patterns', '__key*'))
   assert.ok(isDisconnected('shardChannels', '__keyspace@0__:key'))
+})
+
+test('after a loss of notifications, exactly the patterns that get them are disconnected', () => {
+  const lost = (pattern: string) => isDisconnected('patterns', pattern, 'keyspace')
+  assert.equal(['*keyevent*', '__*', '*', 'app:keyspace:*', '_app*'].map(lost), [true, true, false, false, false])
 })
 
 test('the notification of a long key is matched over several turns, and no later message overtakes it', () => {

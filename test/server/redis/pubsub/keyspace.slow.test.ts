@@ -30,6 +30,27 @@ test('every replica reports the events of Redis, from the reply to SUBSCRIBE on'
     }
   }))
 
+test('a pattern gets the events without another subscriber if it names them, or after CONFIG SET', () =>
+  withSites(async ({ sites: [site], sleep }) => {
+    const redis = site.redis()
+    const eventsOf = async (pattern: string) => {
+      const subscriber = site.redis()
+      await subscriber.call('psubscribe', pattern)
+      await redis.call('set', 'k', 'v')
+      await sleep(10)
+      subscriber.reset()
+      await sleep(10)
+      return subscriber.messages
+    }
+    for (const pattern of ['*keyevent*', '*@0__:set', '__*:set', '_?keyevent@0__:*'])
+      assert.equal(await eventsOf(pattern), ['k'], pattern)
+    assert.equal(await eventsOf('*'), [])
+    await redis.call('config', 'set', 'notify-keyspace-events', 'KEA')
+    assert.equal([await eventsOf('*'), await eventsOf('*:set')], [['set', 'k'], ['k']])
+    await redis.call('config', 'set', 'notify-keyspace-events', '')
+    assert.equal(await eventsOf('*'), [])
+  }, LAN))
+
 test('a change that is rolled back has no event', () =>
   withSites(async ({ sites, sleep }) => {
     const [writer, subscriber] = [sites[0].redis(), await subscribe(sites[1], '__keyspace@0__:k')]
