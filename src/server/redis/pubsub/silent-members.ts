@@ -1,5 +1,6 @@
-import type { Timer } from '../../../consensus/base/runtime.ts'
-import type { Port } from '../planning/call.ts'
+import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
+import type { Requests } from '../../../consensus/node/base/requests.ts'
+import type { Channels } from './channels.ts'
 import type { Notices } from './notices.ts'
 
 /** A member that is silent for this long is gone, or has dropped the messages that it could not send. */
@@ -8,12 +9,20 @@ const GONE_MS = 30_000
 /** A member without a link to this one is asked for a sign of life at this interval. */
 const CHECK_MS = 2000
 
+interface SilentMembersPort {
+  readonly replica: Pick<Requests, 'members' | 'hasLastNotice'>
+  readonly runtime: Runtime
+  readonly channels: Pick<Channels, 'isEmpty'>
+  /** The ids of the other members that have a Redis port. */
+  readonly others: readonly number[]
+}
+
 /**
  * Finds the members that may have failed with acknowledged messages. Their restart or removal would reveal that too,
  * but may never come. It runs only while this replica has subscribers.
  */
 export class SilentMembers {
-  readonly #port: Pick<Port, 'replica' | 'runtime' | 'channels' | 'others'>
+  readonly #port: SilentMembersPort
   readonly #notices: Pick<Notices, 'askForAddresses'>
   readonly #lost: (id: number) => void
   /** For how long each member has been down without a notice, in ms. */
@@ -21,11 +30,7 @@ export class SilentMembers {
   #timer: Timer | null = null
 
   /** @param lost called once for each silence */
-  constructor(
-    port: Pick<Port, 'replica' | 'runtime' | 'channels' | 'others'>,
-    notices: Pick<Notices, 'askForAddresses'>,
-    lost: (id: number) => void,
-  ) {
+  constructor(port: SilentMembersPort, notices: Pick<Notices, 'askForAddresses'>, lost: (id: number) => void) {
     this.#port = port
     this.#notices = notices
     this.#lost = lost
