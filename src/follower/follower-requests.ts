@@ -25,6 +25,7 @@ import type { OwnedRead, ReadGroup } from '../consensus/node/clients/reads/read-
 import { Reads } from '../consensus/node/clients/reads/reads.ts'
 import { StaleReads } from '../consensus/node/clients/reads/stale-reads.ts'
 import { Expiries } from '../consensus/node/clients/time/expiries.ts'
+import { ListingExpiries } from '../consensus/node/clients/time/listing-expiries.ts'
 import { readU32 } from '../core/base/bytes.ts'
 import { CommandError, type EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import type { Vector } from '../core/engine/engine.ts'
@@ -45,7 +46,7 @@ export interface FollowerRequestsOptions extends Pick<PartOptions, Shared> {
   readonly refusal: (what: string) => EpaxosError
 }
 
-/** With this reason, `Expiries` proposes nothing. */
+/** With this reason, no expiry is proposed. */
 const NO_VOTE: NotReady = { kind: 'waiting', text: 'a follower proposes nothing' }
 
 /** Routes the requests of a follower's clients: to the parts that serve local reads on a member, or to the relay. */
@@ -55,6 +56,7 @@ export class FollowerRequests {
   watchedMs = Number.NEGATIVE_INFINITY
   readonly #options: FollowerRequestsOptions
   readonly #expiries: Expiries
+  readonly #listings: ListingExpiries
   readonly #staleReads: StaleReads
   readonly #reads: Reads
   readonly #budget: Budget
@@ -88,7 +90,9 @@ export class FollowerRequests {
       peers: { floorMs: 0 },
       readUpTo: (read: OwnedRead, slots: Vector) => this.#waiting.push({ read, epoch: this.#state.info.epoch, slots }),
     }
-    this.#reads = new Reads({ ...parts, core })
+    const listings = new ListingExpiries({ ...parts, expiries: this.#expiries, notReady: () => NO_VOTE })
+    this.#listings = listings
+    this.#reads = new Reads({ ...parts, core, holds: listings.holds.bind(listings) })
   }
 
   get #state(): FollowerState {
@@ -121,8 +125,10 @@ export class FollowerRequests {
     const upTo = mode === 'min' ? decodeToken(min, { clusterId: clusterId(), epoch }, rows) : null
     if (startsWithQuery(group, machine)) {
       if (mode === 'log') throw queryInLog()
-      if (mode === 'linearizable' || mode === 'ordered') this.#forward(group, 'linearizable', respond, requester)
-      else this.#reads.query(group, upTo ?? 'stale', respond, requester)
+      if (mode === 'linearizable' || mode === 'ordered') {
+        this.#listings.forgetScans()
+        this.#forward(group, 'linearizable', respond, requester)
+      } else this.#reads.query(group, upTo ?? (mode === 'local' ? mode : 'stale'), respond, requester)
     } else if (upTo !== null) {
       if (!this.#reads.submit(group, clock.now(), upTo, respond, false, requester)) throw invalidMinRead()
     } else if (mode === 'stale' || (mode === 'local' && !this.#mayBeDue(group)))

@@ -63,15 +63,14 @@ export function accessTime(keyspace: Keyspace, nowMs: number): number {
   return Math.min(keyspace.expiryTimes.passedMs, commandTime(keyspace, nowMs))
 }
 
-/** Whether a key is due at `timeMs`. Below format 17, no command hides such a key. */
-export function isKeyDue(keyspace: Keyspace, key: Uint8Array, timeMs: number): boolean {
-  if (!keyspace.format.expiresAtAccess) return false
-  const keyMs = keyspace.records.expiresAt(keyspace.find(key, 0, key.length))
+/** Whether the key of a record is due at `timeMs`. */
+export function isKeyDue({ records }: Keyspace, record: number, timeMs: number): boolean {
+  const keyMs = records.expiresAt(record)
   return keyMs > 0 && keyMs <= timeMs
 }
 
 /**
- * Expires a key that a script or a pattern of `SORT` is about to access. The footprint of the command must write it.
+ * Expires a key that a script, a scan or a pattern of `SORT` is about to access. The footprint of the command must write it.
  *
  * @param nowMs the stamp of the command; 0 for none
  * @param isRead only this replica applies the command: a {@link KeyIsDue} is thrown instead

@@ -1,12 +1,12 @@
 import { NO_LIMITS } from '../../consensus/execution/allowance.ts'
-import type { ChangeListener, EntryListener, Queries, Watchable } from '../../consensus/execution/machine.ts'
+import type { ChangeListener, EntryListener, Listings, Queries, Watchable } from '../../consensus/execution/machine.ts'
 import type { ResultBuffer } from '../../consensus/execution/result-buffer.ts'
 import { compareBytes, equalBytes, readU16, readU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { meter } from '../base/meter.ts'
 import { Profiler } from '../base/profiler.ts'
 import { ResultOutcome } from '../encoding/command-results.ts'
-import { EMPTY, keyWeight, MAX_KEY_BYTES, MAX_VALUE_BYTES } from '../encoding/commands.ts'
+import { EMPTY, keyWeight, MAX_KEY_BYTES, MAX_VALUE_BYTES, statCommand } from '../encoding/commands.ts'
 import {
   BOUNDED,
   MAX_PAGE_KEYS,
@@ -21,6 +21,7 @@ import {
   WITH_VALUES,
 } from '../encoding/queries.ts'
 import { PAGED_STRING, typeAt } from './collection-root.ts'
+import { isKeyDue } from './due-keys.ts'
 import { KeyOrder } from './key-order.ts'
 import type { Keyspace } from './keyspace.ts'
 import { SWEEP_WORK } from './maintenance.ts'
@@ -36,6 +37,9 @@ const HOMES_PER_SCAN = 1 << 13
 /** A listing skips at most this many flushed records, in a few ms. If there are more, it waits for their sweep. */
 const MAX_SKIPPED = 20_000
 
+/** The total `keyWeight` of the due keys that a query has expired at once. That takes a few ms. */
+const MAX_DUE_KEYS = 2000
+
 /** The keys with a prefix that lie strictly between two bounds. */
 interface Range {
   readonly prefix: Uint8Array
@@ -48,7 +52,7 @@ interface Range {
  * Executes the queries of queries.ts on a keyspace, and shows its keys to watches. Only a page or a watch with a
  * reserved prefix shows reserved keys.
  */
-export class KeyQueries implements Queries, Watchable {
+export class KeyQueries implements Queries, Listings, Watchable {
   readonly #keyspace: Keyspace
   readonly #profiler: Profiler
   readonly #timers: KeyQueries | null
@@ -94,6 +98,39 @@ export class KeyQueries implements Queries, Watchable {
     } finally {
       if (isProfiled) this.#profiler.end(result, NO_LIMITS)
     }
+  }
+
+  cursorOf(bytes: Uint8Array, start: number): number | null {
+    return bytes[start] === Query.scan ? readU32(bytes, start + 4) : null
+  }
+
+  readsOfDue(bytes: Uint8Array, start: number, end: number, timeMs: number, looksAhead: boolean): Uint8Array[] {
+    const range = bytes[start] === Query.page ? rangeOf(bytes, start, end) : null
+    const keyspace = this.#keyspace.keyspaceFor(range?.prefix ?? EMPTY)
+    const { records, flushed } = keyspace
+    if (records.expiries.nextMs > timeMs) return []
+    const due = new Set<number>()
+    let room = MAX_DUE_KEYS
+    /** Notes a record if it is due. Returns whether it is not, and so counts towards the limit of the query. */
+    const stays = (record: number) => {
+      if (!isKeyDue(keyspace, record, timeMs)) return true
+      if (room > 0 && due.size < due.add(record).size) room -= keyWeight(records.keyLength(record))
+      return false
+    }
+    // The key after a page decides whether there are more.
+    let left = readU16(bytes, start + 4) + 1
+    if (range !== null) this.#each(range, (record) => (stays(record) ? --left > 0 : room > 0))
+    else if (bytes[start] === Query.scan) scanStep(keyspace, bytes, start, end, stays)
+    for (const open = [0]; looksAhead && room > 0;) {
+      const position = records.expiries.next(open, timeMs)
+      if (position < 0) break
+      const record = records.expiries.recordAt(position)
+      if (flushed?.has(record)) room--
+      else stays(record)
+    }
+    const keyOf = (record: number) =>
+      records.bytes(record).subarray(records.keyStart(record), records.valueStart(record))
+    return Array.from(due, (record) => statCommand(keyOf(record), { time: false }))
   }
 
   order(prefix: Uint8Array = EMPTY): Iterable<unknown> | null {
@@ -251,9 +288,30 @@ function positionOf(keyspace: Keyspace, entry: number): number {
 
 function scan(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
   const { records } = keyspace
-  const prefix = bytes.subarray(start + SCAN_HEADER_BYTES, end)
   const cursorAt = result.length
   result.u32(0)
+  const cursor = scanStep(keyspace, bytes, start, end, (record) => {
+    result.u32(records.keyLength(record))
+    result.bytes(records.bytes(record), records.keyStart(record), records.valueStart(record))
+    return true
+  })
+  result.patchU32(cursorAt, cursor)
+}
+
+/**
+ * Visits the records that match the type and the prefix of a valid scan query, and returns the next cursor.
+ *
+ * @param visit returns whether the key counts towards the limit of the step
+ */
+function scanStep(
+  keyspace: Keyspace,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  visit: (record: number) => boolean,
+): number {
+  const { records } = keyspace
+  const prefix = bytes.subarray(start + SCAN_HEADER_BYTES, end)
   const found: number[] = []
   let position = readU32(bytes, start + 4)
   let left = readU16(bytes, start + 8)
@@ -261,11 +319,11 @@ function scan(keyspace: Keyspace, bytes: Uint8Array, start: number, end: number,
     position = keyspace.index.collect(position, found)
     for (const record of found.splice(0)) {
       if (keyspace.flushed?.has(record)) continue
-      if (writeFound(records, record, bytes[start + 1] as number, prefix, result))
+      if (isMatch(records, record, bytes[start + 1] as number, prefix) && visit(record))
         left -= keyWeight(records.keyLength(record))
     }
   }
-  result.patchU32(cursorAt, position === POSITIONS ? 0 : position)
+  return position === POSITIONS ? 0 : position
 }
 
 /** Returns the {@link ScanType} of a record. */
@@ -274,21 +332,9 @@ export function scanTypeOf(records: Keyspace['records'], record: number): number
   return ScanType.collection + (records.bytes(record)[records.valueStart(record)] as number)
 }
 
-/** Writes the key of a record if it matches the type and the prefix of a scan, and returns whether it does. */
-function writeFound(
-  records: Keyspace['records'],
-  record: number,
-  type: number,
-  prefix: Uint8Array,
-  result: ResultBuffer,
-): boolean {
-  const bytes = records.bytes(record)
-  const [keyStart, keyEnd] = [records.keyStart(record), records.valueStart(record)]
-  if ((type !== ScanType.any && type !== scanTypeOf(records, record)) || !hasPrefix(bytes, keyStart, keyEnd, prefix))
-    return false
-  result.u32(keyEnd - keyStart)
-  result.bytes(bytes, keyStart, keyEnd)
-  return true
+function isMatch(records: Keyspace['records'], record: number, type: number, prefix: Uint8Array): boolean {
+  if (type !== ScanType.any && type !== scanTypeOf(records, record)) return false
+  return hasPrefix(records.bytes(record), records.keyStart(record), records.valueStart(record), prefix)
 }
 
 function hasPrefix(bytes: Uint8Array, start: number, end: number, prefix: Uint8Array): boolean {

@@ -183,7 +183,7 @@ export class ClientRequests {
         dispatchQuery(
           serving,
           group,
-          mode === 'local' && this.#isFresh ? 'stale' : consistency,
+          mode === 'local' && this.#isFresh ? mode : consistency,
           this.#holdingAgain(group, mode, counted, min, requester),
           min,
           requester,
@@ -321,7 +321,7 @@ function mayWait(mode: ReadMode, { origin }: Requester, isWatching: boolean): bo
 function dispatchQuery(
   to: ServingParts,
   group: Uint8Array,
-  consistency: Consistency,
+  consistency: Consistency | 'local',
   respond: Respond,
   min: string,
   requester: Requester,

@@ -153,15 +153,21 @@ export class CommandContext extends Arguments {
   /** Like {@link look}, for a key that the command does not name. The command must interfere with all others. */
   other(key: Uint8Array): Collection | StringValue | null {
     if (!this.#isWide) throw new ReplyError('ERR the command reads keys that it does not name')
-    expireAtAccess(this.#keyspace, key, this.#moment.nowMs, this.#moment.script?.isRead === true)
+    this.expire(key)
     const found = this.look(key)
     executing.profile?.addLookup(found !== null)
     return found
   }
 
-  /** Whether a key that the command does not name is still stored, although its expiry time has passed. */
-  isDue(key: Uint8Array): boolean {
-    return isKeyDue(this.#keyspace, key, accessTime(this.#keyspace, this.#moment.nowMs))
+  /** Whether {@link expire} would remove the key of a record. */
+  isDue(record: number): boolean {
+    const keyspace = this.#keyspace
+    return keyspace.format.expiresAtAccess && isKeyDue(keyspace, record, accessTime(keyspace, this.#moment.nowMs))
+  }
+
+  /** Expires a key that the command does not name, if it is due. The command must interfere with all others. */
+  expire(key: Uint8Array): void {
+    expireAtAccess(this.#keyspace, key, this.#moment.nowMs, this.#moment.script?.isRead === true)
   }
 
   /**

@@ -453,14 +453,15 @@ test('a script that expires a key notifies as expired and aborts a WATCH, once a
     assert.is(await last(watcher, multi(['SET', 'other', 1])), null)
   }))
 
-test('a script keeps the keys that it sets, and RANDOMKEY skips a due key', () =>
+test('a script keeps the keys that it sets, and RANDOMKEY expires a due key', () =>
   withCluster(apart(30), async (cluster) => {
     stopRounds(cluster)
     const redis = cluster.sites[1].redis()
     const text = "redis.call('set', 'k', 1, 'px', 1) return redis.call('exists', 'k')"
     assert.is(await redis.call(...script('EVAL', text)), 1)
+    assert.equal(await last(redis, multi(['DBSIZE'], ['RANDOMKEY'], ['DBSIZE'])), [1, null, 0])
+    assert.is(await redis.call(...script('EVAL', text)), 1)
     assert.is(await redis.call('RANDOMKEY'), null)
-    assert.equal(await last(redis, multi(['RANDOMKEY'], ['DBSIZE'])), [null, 1])
   }))
 
 test('a jump of the clock of the coordinator expires nothing early', () =>

@@ -110,9 +110,8 @@ export class Expiries implements TurnPart {
     const { time, notReady } = this.#options
     const expiries = this.#expiries
     if (expiries.nextMs === Number.POSITIVE_INFINITY) return
-    const passedMs = time.passed()
-    if (expiries.checks) expiries.checks.times.localMs = passedMs
     if (this.#isRunning || nowMs < this.#nextCheckMs) return
+    const passedMs = time.passed()
     const isDue = expiries.nextMs <= passedMs
     this.#shares.check(isDue, nowMs)
     if (!isDue || notReady() !== null) return
@@ -216,13 +215,21 @@ export class Expiries implements TurnPart {
   diverts(group: ReadGroup): boolean {
     const { nextMs, checks } = this.#expiries
     if (nextMs === Number.POSITIVE_INFINITY || !checks) return false
-    const { time, clock } = this.#options
-    const [passedMs, nowMs] = [time.passed(), clock.now()]
-    const expiredMs = Math.min(checks.expiredUntilMs, this.#withExpired(passedMs))
-    const timeMs = Math.max(Math.floor(passedMs - (nowMs - group.sinceMs)), expiredMs)
+    const timeMs = this.passedAt(group.sinceMs)
     if (nextMs > timeMs || !seesDue(checks, group.bytes, 0, timeMs)) return false
     repeatInLog(group, this.#options)
     return true
+  }
+
+  /**
+   * The agreed time that had passed at a monotonic time, or a later expiry time that has taken effect; minus infinity
+   * if the time is unknown. All are in ms.
+   */
+  passedAt(sinceMs: number): number {
+    const { time, clock } = this.#options
+    const [passedMs, nowMs] = [time.passed(), clock.now()]
+    const expiredMs = Math.min(this.#expiries.checks?.expiredUntilMs ?? 0, this.#withExpired(passedMs))
+    return Math.max(Math.floor(passedMs - Math.floor(nowMs - sinceMs)), expiredMs)
   }
 
   /** The time for the stamps of commands: the agreed time, or null. It is not behind the expiries that they get. */

@@ -113,7 +113,7 @@ export class Proposals implements TurnPart {
    * @param deadlineMs when the outcome is reported as unknown; by default after the request timeout
    * @param origin `due`: the group contains expiries, and comes from no client. `carried`: it keeps its stamp,
    * because it repeats a read, or comes from the previous epoch and this one may not know the agreed time yet.
-   * `timers`: it is like that of a client, but has a batch of its own
+   * `timers` and `listing`: it is like that of a client, but has a batch of its own
    */
   submit(
     group: Uint8Array,
@@ -121,13 +121,13 @@ export class Proposals implements TurnPart {
     respond: Respond,
     requester = ANY_REQUESTER,
     deadlineMs = nowMs + this.#options.requestTimeoutMs,
-    origin: 'client' | 'due' | 'carried' | 'timers' = 'client',
+    origin: 'client' | 'due' | 'carried' | 'timers' | 'listing' = 'client',
   ): void {
     const isDue = origin === 'due'
     if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(BUSY.code, BUSY.message)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
     const isLarge = group.length > OWN_BATCH_BYTES && this.#options.forwarding.steering.peers.floorMs > 0
-    const hasOwnBatch = isDue || origin === 'timers' || isLarge
+    const hasOwnBatch = isDue || origin === 'timers' || origin === 'listing' || isLarge
     if (hasOwnBatch) this.#queue.close()
     const prepared = this.#queue.prepare(group, nowMs, origin === 'carried')
     const key = keyOf(prepared)

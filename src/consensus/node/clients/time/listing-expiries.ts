@@ -1,0 +1,93 @@
+import { EpaxosError } from '../../../../core/base/errors.ts'
+import type { Clock } from '../../../base/clock.ts'
+import { encodeGroup } from '../../../execution/groups.ts'
+import type { Respond } from '../../base/requests.ts'
+import type { ReadGroup } from '../reads/read-groups.ts'
+import type { Expiries, ExpiriesOptions } from './expiries.ts'
+
+/** The pause after which a query looks again, in ms, if this replica could not have its due keys expired. */
+const RETRY_MS = 10
+
+/** The first step of a scan waits this often for keys that only later steps would show. A round may be in flight. */
+const WAITS_AHEAD = 2
+
+export interface ListingExpiriesOptions extends Pick<ExpiriesOptions, 'machine' | 'proposals' | 'notReady' | 'arm'> {
+  readonly clock: Pick<Clock, 'now' | 'after'>
+  readonly expiries: Pick<Expiries, 'passedAt'>
+}
+
+/**
+ * Keeps scans and pages from showing keys that were due when they began. To omit such a key would be wrong if a renewal
+ * is in flight. So a query waits while its due keys are read through the log, which expires them first.
+ *
+ * In a busy cache, each step of a scan would find keys that have just become due, and take a round trip. So the later
+ * steps use the time at which the latest scan began, and the first step expires the keys that they would find.
+ */
+export class ListingExpiries {
+  readonly #options: ListingExpiriesOptions
+  /** For each group that has waited: the time that it keeps, so that it ends although ever more keys become due. */
+  readonly #held = new WeakMap<ReadGroup, { readonly timeMs: number; readonly waits: number }>()
+  /** No scan that may continue on the local state has begun after this agreed time, in ms. */
+  #scanMs = Number.POSITIVE_INFINITY
+  /** Resumes the groups that wait for the round in flight; null without one. */
+  #waiting: (() => void)[] | null = null
+
+  constructor(options: ListingExpiriesOptions) {
+    this.#options = options
+  }
+
+  /** Notes that a scan may have begun at any time until the next query, as with a step that another replica serves. */
+  forgetScans(): void {
+    this.#scanMs = Number.POSITIVE_INFINITY
+  }
+
+  /** Whether the prepared query `group.bytes[start, end)` has to wait. If so, `resume` is called once, later. */
+  holds(group: ReadGroup, start: number, end: number, resume: () => void): boolean {
+    const { machine, expiries, clock } = this.#options
+    const listings = machine.timestamps?.expiries?.checks?.listings
+    if (listings === undefined) return false
+    const cursor = listings.cursorOf(group.bytes, start)
+    const continues = group.isLocal && cursor !== null && cursor > 0
+    const passedMs = expiries.passedAt(clock.now())
+    if (passedMs === Number.NEGATIVE_INFINITY) {
+      if (cursor !== null && !continues) this.forgetScans()
+      return false
+    }
+    // The clocks may have been set back.
+    this.#scanMs = Math.min(this.#scanMs, passedMs)
+    const held = this.#held.get(group) ?? {
+      timeMs: continues ? this.#scanMs : expiries.passedAt(group.sinceMs),
+      waits: 0,
+    }
+    const timeMs = Math.min(held.timeMs, passedMs)
+    const reads = listings.readsOfDue(group.bytes, start, end, timeMs, cursor === 0 && held.waits < WAITS_AHEAD)
+    if (reads.length === 0) {
+      if (cursor !== null) this.#scanMs = Math.max(this.#scanMs, timeMs)
+      return false
+    }
+    this.#held.set(group, { timeMs, waits: held.waits + 1 })
+    if (this.#waiting === null) this.#propose(reads, resume)
+    else this.#waiting.push(resume)
+    return true
+  }
+
+  #propose(reads: readonly Uint8Array[], resume: () => void): void {
+    const { proposals, clock, notReady, arm } = this.#options
+    const waiting: (() => void)[] = []
+    this.#waiting = waiting
+    const finish = () => {
+      this.#waiting = null
+      // The others have the next round, so a query with very many due keys does not starve them.
+      for (const one of [...waiting, resume]) one()
+    }
+    if (notReady() !== null) return clock.after(RETRY_MS, finish)
+    const respond: Respond = ({ outcome }) => (outcome === 'done' ? finish() : clock.after(RETRY_MS, finish))
+    try {
+      proposals.submit(encodeGroup(reads), clock.now(), respond, undefined, undefined, 'listing')
+      arm()
+    } catch (error) {
+      if (!(error instanceof EpaxosError)) throw error
+      clock.after(RETRY_MS, finish)
+    }
+  }
+}
