@@ -2,7 +2,7 @@ import { matches } from '../../../store/base/glob.ts'
 import { Arguments } from '../../../store/commands/handler/arguments.ts'
 import { takes } from '../../../store/commands/handler/definition.ts'
 import { timeOfStat } from '../../../store/encoding/command-results.ts'
-import { statCommand } from '../../../store/encoding/commands.ts'
+import { statCommand, timeCommand } from '../../../store/encoding/commands.ts'
 import type { RespWriter } from '../../../store/encoding/resp-writer.ts'
 import { EVERYTHING, Role } from '../../../store/encoding/roles.ts'
 import { localKeys } from '../../../store/requests.ts'
@@ -107,11 +107,14 @@ function resetStatistics({ port }: RedisCall): Plan {
 /** Replies with the agreed time, which the result of every stat command includes. */
 function time({ session, port }: RedisCall): Plan {
   // Use a key that the client may read; it need not exist.
-  const key = session.principal.roles.grants[0]?.prefix ?? EVERYTHING
-  return reading([statCommand(key.length === 0 ? 'time' : key)], (out, [result]) => {
-    const ms = result === undefined ? null : timeOfStat(result)
-    if (ms === null) return out.error(NO_TIME)
-    const us = localKeys(port.replica)?.times.next(ms) ?? 1000 * ms
+  const prefix = session.principal.roles.grants[0]?.prefix ?? EVERYTHING
+  const key = prefix.length === 0 ? 'time' : prefix
+  const [{ ordersTimes }, { scripts }] = [port.store.format, session.time]
+  return reading([ordersTimes ? timeCommand(key) : statCommand(key)], (out, [result]) => {
+    const stamp = result === undefined ? null : timeOfStat(result)
+    if (stamp === null) return out.error(NO_TIME)
+    const times = localKeys(port.replica)?.times
+    const us = session.time.next(ordersTimes ? stamp : (times?.next(stamp) ?? 1000 * stamp), scripts, times)
     out.texts([String(Math.floor(us / 1e6)), String(us % 1e6)])
   })
 }

@@ -108,6 +108,35 @@ for (const [way, timesOf] of Object.entries(WAYS)) {
     apart(30, async (sites) => assert.ok(stepsBack(await timesOf(sites)) > 0), 16))
 }
 
+const SCRIPT = ["return redis.call('time')", 1, 'k'] as const
+const MIXED: readonly (readonly RedisCommand[])[] = [
+  [['TIME']],
+  [['EVAL', ...SCRIPT]],
+  [['TIME'], ['TIME']],
+  [['EVAL_RO', ...SCRIPT]],
+  [['MULTI'], ['TIME'], ['EVAL', ...SCRIPT], ['TIME'], ['EXEC']],
+  [['TIME'], ['SET', 'k', 'OK'], ['TIME']],
+  [['EVAL', "redis.call('get', ARGV[1]) return redis.call('time')", 0, 'a:1']],
+]
+
+for (const roundTripMs of [2, 30]) {
+  test(`TIME does not go back among the scripts of a shared connection: ${roundTripMs} ms apart`, () =>
+    apart(roundTripMs, async ({ sites, sleep }) => {
+      const calls = sites.map(async (site, id) => {
+        const redis = site.redis()
+        const replies: Promise<unknown[]>[] = []
+        for (let at = 0; at < 98; at++) {
+          replies.push(redis.pipeline(MIXED[(at * (id + 1) + Math.floor(at / 7)) % MIXED.length] as RedisCommand[]))
+          await sleep(((at * at) % 5) * 0.3 * roundTripMs)
+        }
+        const parts = (await Promise.all(replies)).flat(3).filter((part) => part !== 'OK' && part !== 'QUEUED')
+        const all = parts.flatMap((part, at) => (at % 2 === 0 ? [1e6 * Number(part) + Number(parts[at + 1])] : []))
+        assert.equal([all.filter(Number.isSafeInteger).length, stepsBack(all)], [154, 0])
+      })
+      await Promise.all(calls)
+    }))
+}
+
 /** The bytes that the tables about recent commands add to a checkpoint. */
 const tableBytes = ({ machine }: Site) =>
   [...machine.bookkeeping.capture()].reduce((sum, { length }) => sum + length, 0)

@@ -11,6 +11,7 @@ const test = suite('the microseconds of TIME')
 
 const NOW_MS = 1_700_000_000_000
 const SCRIPT = ['EVAL', "return redis.call('time')", '0'] as const
+const TIME = ['TIME'] as const
 
 /** More than one millisecond has room for at one of three members. */
 const COUNT = 400
@@ -37,6 +38,8 @@ const WAYS: Readonly<Record<string, readonly RedisCommand[]>> = {
   'in transactions': times<RedisCommand[]>(COUNT / 2, () => [['MULTI'], ['TIME'], ['TIME'], ['EXEC']]).flat(),
   'in scripts': times(COUNT, () => SCRIPT),
   'in the scripts of a transaction': [['MULTI'], ...times(COUNT, () => SCRIPT), ['EXEC']],
+  'between scripts': times(COUNT, (at) => (at % 3 === 2 ? SCRIPT : TIME)),
+  'between the scripts of a transaction': [['MULTI'], ...times(COUNT, (at) => (at % 2 ? SCRIPT : TIME)), ['EXEC']],
 }
 
 for (const [way, commands] of Object.entries(WAYS)) {
@@ -119,6 +122,36 @@ test('the stamps go on after a step back of less than 40 ms, and restart after a
   const client = aheadBy(0)
   const at = (ms: number) => stampAt(client, ms)
   assert.equal([100, 61, 60, 60, 200].flatMap(at), [100_000, 100_001, 60_000, 60_001, 200_000])
+})
+
+/** The time in the reply to a command, in µs since {@link NOW_MS}. */
+function timeOf(client: LocalClient, command: readonly string[]): number {
+  const [, , seconds, , us] = String(client.ask(command)).split('\r\n')
+  return 1e6 * Number(seconds) + Number(us) - 1000 * NOW_MS
+}
+
+for (const name of ['EVAL', 'EVAL_RO']) {
+  test(`TIME is between the times of ${name} on its connection, although another replica is ahead`, () => {
+    const script = [name, SCRIPT[1], '1', 'k']
+    const after = (aheadMs: number) => {
+      const client = aheadBy(0)
+      const nowMs = NOW_MS + aheadMs
+      // The script of another replica does not pass through the times of this one.
+      const other = new KeyValueStore()
+      client.store.stamp = other.stamp.bind(other)
+      run(Object.assign(new LocalClient(client.store), { nowMs }), 'return now()')
+      Reflect.deleteProperty(client.store, 'stamp')
+      return [script, TIME, TIME, script].map((command) => timeOf(client, command) - 1000 * aheadMs)
+    }
+    assertIncreasing(after(30))
+    assert.equal(after(150), [1, 1, 1, 2])
+  })
+}
+
+test('TIME increases on a connection through a short step back, and follows the clocks after a long one', () => {
+  const client = aheadBy(0)
+  const at = (ms: number) => timeOf(Object.assign(client, { nowMs: NOW_MS + ms }), TIME)
+  assert.equal([5000, 4850, 4851, 5001, 0, 0].map(at), [5_000_000, 5_000_001, 5_000_002, 5_001_000, 0, 1])
 })
 
 test('the reply to an old read does not restart the times, even if the agreed time has become unknown', () => {
