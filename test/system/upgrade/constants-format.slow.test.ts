@@ -22,8 +22,8 @@ const EXEMPT = new RegExp(
     '^(script-scopes|listeners|unique-times).ts ',
     '^(channels|cluster-counts|deliveries).ts ',
     '^script-receivers.ts (SEARCHED|MAX_TEMPLATES|MAX_EAGER_BYTES)',
-    '^key-queries.ts (PAGE_BYTES|MAX_SKIPPED)',
     '^(bookkeeping|recent-writes|unused-tokens).ts ',
+    '^key-queries.ts (PAGE_BYTES|MAX_SKIPPED|MAX_DUE_KEYS)',
     '^notices.ts (?!MAX_NOTICE_PAYLOAD_BYTES)',
     ' (COMMAND_LIMITS|MAX_COUNTED_KEYS|MAX_HASHED_SNAPSHOT_BYTES)\\b',
     // These are texts of the help, and errors of the builders.
