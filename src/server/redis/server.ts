@@ -23,6 +23,7 @@ import { applyToClients } from './admin/clients.ts'
 import { PutBacks } from './blocking/put-backs.ts'
 import { BlockedClients } from './blocking/waiting.ts'
 import { TABLE } from './commands/index.ts'
+import { endKeys } from './commands/keys-walk.ts'
 import { subscriberCounts } from './commands/pubsub.ts'
 import { endExec, endWatch } from './commands/transactions.ts'
 import { RedisConnection } from './connection/connection.ts'
@@ -414,6 +415,7 @@ export class RedisPort implements Port, RedisServer {
       session.unsubscribe()
       endWatch(session, this)
       endExec(session, this)
+      endKeys(session, this)
       this.#leftMs = this.runtime.now()
       this.#connections.delete(session)
       this.#unauthenticated.delete(session)

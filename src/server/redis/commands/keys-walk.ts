@@ -3,9 +3,12 @@ import { matches } from '../../../store/base/glob.ts'
 import { databasePrefix, storedKey } from '../../../store/encoding/databases.ts'
 import { readScan } from '../../../store/encoding/queries.ts'
 import { RespWriter } from '../../../store/encoding/resp-writer.ts'
+import { Role } from '../../../store/encoding/roles.ts'
+import { barrierCommand } from '../../../store/key-value/barriers.ts'
 import { localKeys } from '../../../store/requests.ts'
-import type { RedisCall } from '../planning/call.ts'
+import type { Port, RedisCall } from '../planning/call.ts'
 import type { Plan } from '../planning/plan.ts'
+import type { RedisSession } from '../state/session.ts'
 import { keysFor, query, readable, step } from './scans.ts'
 
 /** The reply of `KEYS` may take this fraction of the memory budget, which is at least `--max-reply-bytes`. */
@@ -27,9 +30,15 @@ export function keys(call: RedisCall): Plan | null {
   return call.isFirst ? new KeysWalk(call, call.pattern(1)).plan(0) : null
 }
 
+/** Releases a `KEYS` of the client that waits for its barrier. */
+export function endKeys(session: RedisSession, { replica }: Port): void {
+  localKeys(replica)?.barriers.observers.delete(session)
+}
+
 /**
  * `KEYS` reads the keys in steps, between which other commands execute. It looks up those that they have written again
- * at its end, so the reply has the keys of one moment, and no part of a rename, a transaction or a flush.
+ * at its end, so the reply has the keys of one moment, and no part of a rename, a transaction or a flush. If there are
+ * such keys, that moment is a barrier, so the reply also has no write without an earlier one.
  */
 class KeysWalk {
   readonly #call: Pick<RedisCall, 'session' | 'port'>
@@ -43,7 +52,6 @@ class KeysWalk {
   readonly #written = new Set<string>()
   /** The position in the recent writes up to which it has them. */
   #position: number
-  #hasStepped = false
   #error: string | null = null
   /** The written keys that exist at the end; null before it. */
   #present: Uint8Array[] | null = null
@@ -56,10 +64,13 @@ class KeysWalk {
   }
 
   plan(cursor: number): Plan {
-    return query(step(this.#call.session.database, cursor, keysFor(this.#pattern)), {
-      isFiltered: true,
-      isLocal: cursor > 0,
-      more: (result) => this.#more(result),
+    const command = step(this.#call.session.database, cursor, keysFor(this.#pattern))
+    return this.#planOf(command, { isFiltered: true, isLocal: cursor > 0, more: (result) => this.#more(result) })
+  }
+
+  #planOf(command: Uint8Array, plan: Pick<Plan, 'isFiltered' | 'isLocal' | 'more'>): Plan {
+    return query(command, {
+      ...plan,
       reply: (out) => this.#error !== null && out.error(this.#error),
       rest: (out) => this.#reply(out),
     })
@@ -68,20 +79,37 @@ class KeysWalk {
   #more(result: Uint8Array): Plan | null {
     const { session, port } = this.#call
     const { cursor, keys } = readScan(result)
-    // A single step is atomic.
-    const isWhole = cursor === 0 && !this.#hasStepped
-    this.#hasStepped = true
-    if (!isWhole && !this.#followWrites()) {
-      if (this.#restarts < MAX_RESTARTS) return new KeysWalk(this.#call, this.#pattern, this.#restarts + 1).plan(0)
-      this.#error = OVERTAKEN
-      return null
-    }
+    if (!this.#followWrites()) return this.#restart()
     this.#add(this.#matching(keys))
     session.commandBytes = this.#bytes
     if (this.#bytes > KEYS_SHARE * port.replica.budget.limitBytes) this.#error = TOO_MANY
     else if (cursor > 0) return this.plan(cursor)
-    else if (isWhole) this.#present = []
+    else if (this.#needsBarrier) return this.#barrier()
     else this.#end()
+    return null
+  }
+
+  /** A follower sends the barrier under the login of its client, who must be allowed to read all keys. */
+  get #needsBarrier(): boolean {
+    const { session, port } = this.#call
+    return this.#written.size > 0 && (port.replica.follower === undefined || session.principal.roles.has(Role.read))
+  }
+
+  #barrier(): Plan {
+    const { session, port } = this.#call
+    localKeys(port.replica)?.barriers.observers.set(session, () => {
+      if (this.#followWrites()) this.#end()
+    })
+    const plan = this.#planOf(barrierCommand(), {
+      isFiltered: port.replica.follower === undefined,
+      more: () => (this.#present === null ? this.#restart() : null),
+    })
+    return { ...plan, needsLog: true, failed: () => endKeys(session, port) }
+  }
+
+  #restart(): Plan | null {
+    if (this.#restarts < MAX_RESTARTS) return new KeysWalk(this.#call, this.#pattern, this.#restarts + 1).plan(0)
+    this.#error = OVERTAKEN
     return null
   }
 

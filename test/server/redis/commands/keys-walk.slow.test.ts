@@ -58,6 +58,57 @@ for (const ms of [1, 30]) {
   }
 }
 
+/** The last member gets the writes of the second long before those of the first. */
+const DETOUR = [
+  [0, 2, 60],
+  [2, 0, 20],
+  [60, 20, 0],
+]
+
+for (const [what, others, write] of [
+  ['a new key', 0, (i: number) => ['set', `a${i}`, 1]],
+  ['a new key among many', 2500, (i: number) => ['set', `a${i}`, 1]],
+  ['a deletion', 0, (i: number) => ['del', `a${i}`]],
+] as const) {
+  test(`it never shows ${what} without an earlier write at another replica`, () =>
+    withSites(
+      async ({ sites }) => {
+        const writers = [sites[0].redis(), sites[1].redis()] as const
+        const old = what === 'a deletion' ? Array.from({ length: 600 }, (_, i) => `a${i}`) : []
+        await writers[0].call(...mset(['other', ...old, ...keysOf('other', others)]))
+        let isReading = true
+        const writing = async () => {
+          for (let i = 0; isReading; i++) await writers[i % 2]?.call(...(write(i) as RedisCommand))
+        }
+        const written = writing()
+        const sizes = new Set<number>()
+        for (let round = 0; round < 4; round++) {
+          const numbers = ((await sites[2].redis().call('keys', 'a*')) as string[]).map((key) => Number(key.slice(1)))
+          assert.is(Math.max(...numbers) + 1 - (old.length > 0 ? Math.min(...numbers) : 0), numbers.length)
+          sizes.add(numbers.length)
+        }
+        isReading = false
+        await written
+        assert.is(sizes.size, 4)
+      },
+      { roundTripMs: DETOUR },
+    ))
+}
+
+test('it needs the log only while a matching key is written', () =>
+  withSites(
+    async ({ sites }) => {
+      const cost = async (pattern: string) => {
+        const before = sites[2].runner.member.core.executed.prefix(2)
+        const [keys] = await Promise.all([sites[2].redis().call('keys', pattern), sites[1].redis().call('incr', 'a')])
+        return [keys, sites[2].runner.member.core.executed.prefix(2) - before]
+      }
+      assert.equal(await cost('b*'), [[], 0])
+      assert.equal(await cost('a*'), [['a'], 1])
+    },
+    { roundTripMs: DETOUR },
+  ))
+
 /** Returns the reply to `KEYS *` of one store, and calls `between` after each of its steps. */
 function interrupted(between: (other: LocalClient, step: number) => void, database = 0): string {
   const client = new LocalClient()
