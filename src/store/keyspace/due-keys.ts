@@ -70,7 +70,7 @@ export function isKeyDue({ records }: Keyspace, record: number, timeMs: number):
 }
 
 /**
- * Expires a key that a script, a scan or a pattern of `SORT` is about to access. The footprint of the command must write it.
+ * Expires a key that a script, a scan or a pattern of `SORT` is about to access. The command's footprint must write it.
  *
  * @param nowMs the stamp of the command; 0 for none
  * @param isRead only this replica applies the command: a {@link KeyIsDue} is thrown instead

@@ -98,10 +98,11 @@ for (const [what, others, write] of [
 test('it needs the log only while a matching key is written', () =>
   withSites(
     async ({ sites }) => {
+      const proposed = () => sites[2].runner.member.core.executed.vector[2] as number
       const cost = async (pattern: string) => {
-        const before = sites[2].runner.member.core.executed.prefix(2)
+        const before = proposed()
         const [keys] = await Promise.all([sites[2].redis().call('keys', pattern), sites[1].redis().call('incr', 'a')])
-        return [keys, sites[2].runner.member.core.executed.prefix(2) - before]
+        return [keys, proposed() - before]
       }
       assert.equal(await cost('b*'), [[], 0])
       assert.equal(await cost('a*'), [['a'], 1])

@@ -117,7 +117,7 @@ test('concurrent listings expire each key once', () =>
     stopRounds(cluster)
     await leaveDue(cluster, 500)
     const site = cluster.sites[2]
-    const { result, instances } = await site.cost(() => Promise.all(times(20, () => site.redis().call('KEYS', '*'))))
+    const { result, instances } = await site.cost(() => Promise.all(times(20, () => scanned(() => site.redis()))))
     assert.equal([result.flat(), instances], [[], 1])
   }))
 
