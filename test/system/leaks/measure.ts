@@ -9,7 +9,8 @@ export async function measure(folder: string): Promise<Omit<Sample, 'state'>> {
   // Native objects are freed in the turn after their collection, and can hold further objects.
   for (let pass = 0; pass < 2; pass++) {
     await nextTurn()
-    gc?.()
+    // After an ordinary collection, V8 keeps freed memory that varies by tens of megabytes.
+    gc?.({ type: 'major', execution: 'sync', flavor: 'last-resort' })
   }
   return { ...memory(), ...disk(folder), descriptors: readdirSync('/proc/self/fd').length }
 }
