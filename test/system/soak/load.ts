@@ -23,8 +23,8 @@ interface Tally {
   next: number
 }
 
-/** An activity works if it completes a turn for so many failures. On a starved machine, half of the turns can fail. */
-const FAILURES_PER_TURN = 4
+/** An activity works if it completes more than so many turns for each that fails, as one does in a stall. */
+const TURNS_PER_FAILURE = 4
 
 /** The distance between the first numbers of two activities, which name their keys after them. */
 const TURNS_APART = 1_000_000
@@ -48,7 +48,7 @@ export class Load {
       const { done, failed, error } = tally
       total.done += done
       total.failed += failed
-      if (FAILURES_PER_TURN * done <= failed) total.broken.push(`${name}: ${done} done, ${failed} failed: ${error}`)
+      if (done <= TURNS_PER_FAILURE * failed) total.broken.push(`${name}: ${done} done, ${failed} failed: ${error}`)
       tally.done = tally.failed = 0
     }
     return total
