@@ -37,8 +37,8 @@ const SESSIONS_PER_STEP = 64
  * unique name, so an assigned name that is not in the registry has expired. A session with a client-chosen name opens
  * with its first write, so its expiry leaves a tombstone of about a hundred bytes, even if it was never open. Sessions
  * and tombstones that are unused for the session TTL, by the replicated clock (age.ts), are removed. From format 17
- * on, a session with a chosen name keeps its highest request number instead, until a sweep closes it: otherwise a late
- * retry would look like the first write of a new session.
+ * on, a session with a chosen name keeps its highest request number instead, until a sweep needs its room: otherwise a
+ * late retry would look like the first write of a new session.
  *
  * Sessions do not interfere with each other, so replicas execute the writes of two sessions in different orders, and
  * the total usage may differ between replicas at any moment. A limit on the total can therefore be enforced only by a
@@ -159,8 +159,21 @@ export class SessionRegistry {
   expire(id: string): void {
     if (this.#tombstones.has(id)) return
     const session = this.#sessions.get(id)
-    if (session !== undefined) this.#remove(id, session)
+    if (session !== undefined) this.remove(id, session)
     if (!isOpenedName(id)) this.#addTombstone(id, this.generation)
+  }
+
+  /** Whether the session was unused for the TTL. */
+  isAged(session: Session): boolean {
+    return session.usedIn < this.#age.oldest
+  }
+
+  /** Unlike {@link expire}, it leaves no tombstone, so a chosen name counts as new. */
+  remove(id: string, session: Session): void {
+    this.beforeChange(id, session)
+    session.leave()
+    this.#sessions.delete(id)
+    if (isChosenName(id)) this.#named--
   }
 
   /**
@@ -188,13 +201,13 @@ export class SessionRegistry {
     const aged = { sessions: [] as string[], tombstones: [] as string[] }
     const { oldest } = this.#age
     for (const [id, session] of this.#sessions) {
-      if (session.usedIn >= oldest) continue
+      if (!this.isAged(session)) continue
       const isKept = keepsNames && isChosenName(id)
       if (isKept && session.size === 0) continue
       if (isKept) {
         this.beforeChange(id, session)
         session.cut()
-      } else this.#remove(id, session)
+      } else this.remove(id, session)
       aged.sessions.push(id)
     }
     for (const [id, generation] of this.#tombstones) {
@@ -297,13 +310,6 @@ export class SessionRegistry {
       hi,
       age: this.#age.state,
     }
-  }
-
-  #remove(id: string, session: Session): void {
-    this.beforeChange(id, session)
-    session.leave()
-    this.#sessions.delete(id)
-    if (isChosenName(id)) this.#named--
   }
 
   #addTombstone(id: string, generation: number): void {

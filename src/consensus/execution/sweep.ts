@@ -81,6 +81,10 @@ export interface SweepResult {
 
 /** What a sweep sees of the session registry. */
 interface Registry {
+  /** Whether only the name of the session has outlasted its TTL. That needs format 17. */
+  isAged(session: Session): boolean
+  /** Removes a session without a tombstone. */
+  remove(id: string, session: Session): void
   keptBy(kind: SessionKind): SessionLimits
   expire(id: string): void
   beforeChange(id: string, session: Session): void
@@ -177,10 +181,19 @@ function sweepKind(
       swept.cut.push(id)
     },
   )
+  // These go first, and may close no other. A tombstone would refuse the new requests of a client that was only idle.
+  each(
+    'sessions',
+    (session) => Number(registry.isAged(session)),
+    (id, session) => {
+      registry.remove(id, session)
+      swept.expired.push(id)
+    },
+  )
   if (!mayClose(registry.keptBy(own), limits)) return
   each(
     'sessions',
-    () => 1,
+    (session) => Number(!registry.isAged(session)),
     (id) => {
       if (!mayClose(registry.keptBy(own), limits)) return
       registry.expire(id)

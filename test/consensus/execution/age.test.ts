@@ -26,9 +26,9 @@ function request(registry: SessionRegistry, id: string, number: number): Status 
 }
 
 /** Two of three members claim that the current tick has ended. */
-function tick(registry: SessionRegistry): ExpiredSessions {
-  registry.tick(registry.ticks, 0, 0, 2)
-  return registry.tick(registry.ticks, 1, 0, 2) as ExpiredSessions
+function tick(registry: SessionRegistry, keepsNames = false): ExpiredSessions {
+  registry.tick(registry.ticks, 0, 0, 2, keepsNames)
+  return registry.tick(registry.ticks, 1, 0, 2, keepsNames) as ExpiredSessions
 }
 
 test('a majority ends a tick; a minority does not, however often it claims', () => {
@@ -49,6 +49,29 @@ test('claims of an epoch do not count in the next one, where rows are other memb
   clock.claim(0, 0, 0, 2, 1)
   assert.not.ok(clock.claim(0, 1, 1, 2, 1))
   assert.ok(clock.claim(0, 0, 1, 2, 1))
+})
+
+test('names that stay after their TTL close no other session, and are never refused a new request', () => {
+  for (const [old, recent, closed] of [
+    [70, 6, 0],
+    [10, 70, 0],
+    [1, 75, 0],
+    [10, 76, 26],
+  ] as const) {
+    const registry = new SessionRegistry({ ...SESSION_LIMITS, sessions: 100 })
+    const namesOf = (word: string, length: number) => Array.from({ length }, (_, i) => `${word}-${i}`)
+    for (const name of namesOf('old', old)) request(registry, name, 1)
+    for (let i = 0; i <= TTL_TICKS; i++) tick(registry, true)
+    for (const name of namesOf('recent', recent)) request(registry, name, 1)
+    const copy = new SessionRegistry(registry.limits)
+    restore(copy, registry.capture().chunks)
+    assert.equal(registry.sweep(registry.generation), copy.sweep(copy.generation))
+    assert.is(registry.hash(), copy.hash())
+    assert.equal([registry.kept.sessions, registry.kept.tombstones], [Math.max(50, recent - closed), closed])
+    for (const name of namesOf('old', old)) assert.is(request(registry, name, 2), Status.applied, name)
+    const retries = namesOf('recent', recent).map((name) => request(registry, name, 1))
+    assert.is(retries.filter((status) => status === Status.kept).length, recent - closed)
+  }
 })
 
 test('a duplicate is never applied within the TTL after the last use, and then the session is removed', () => {

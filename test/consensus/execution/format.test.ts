@@ -97,7 +97,7 @@ function* checksAt(version: ClusterVersion): Samples {
   yield* machine.bookkeeping.capture()
 }
 
-/** A request is retried after the TTL of its session. */
+/** A request is retried after the TTL of its session, and then after a sweep that has no room for its name. */
 function* namedSessionsAt(version: ClusterVersion): Samples {
   const replica = new Replica(machineAt(version))
   const keys = new FootprintBuilder()
@@ -105,9 +105,15 @@ function* namedSessionsAt(version: ClusterVersion): Samples {
   prepareGroup(request, replica.machine, keys)
   const footprint = keys.take()
   yield replica.resultsOf({ footprint, commands: request }) as Uint8Array
-  for (let tick = 0; tick <= TTL_TICKS; tick++)
-    for (const row of [0, 1]) replica.execute({ footprint, commands: encodeTick(tick, 0, version.format >= 17) }, row)
-  yield* [replica.resultsOf({ footprint, commands: request }) as Uint8Array, replica.executor.stateHash()]
+  const { sessions } = replica.executor
+  for (const shareBytes of [0, 4096]) {
+    for (let i = 0; i <= TTL_TICKS; i++) {
+      const commands = encodeTick(sessions.ticks, 0, version.format >= 17)
+      for (const row of [0, 1]) replica.execute({ footprint, commands }, row)
+    }
+    replica.execute({ footprint, commands: encodeSweep(sessions.generation, shareBytes) })
+    yield* [replica.resultsOf({ footprint, commands: request }) as Uint8Array, replica.executor.stateHash()]
+  }
 }
 
 function* messagesAt(version: ClusterVersion): Samples {
