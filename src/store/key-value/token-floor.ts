@@ -13,7 +13,7 @@ const TOKEN_GAP = 10 ** 12
 const TOKENS_PER_MS = 100
 
 /** As for `epaxos raise-tokens`, 15 digits keep the tokens below 2⁵³. */
-const MAX_TOKEN_FLOOR = 10 ** 15 - 1
+export const MAX_TOKEN_FLOOR = 10 ** 15 - 1
 
 /**
  * Stores the token floor of a restored state, and returns it. The default depends only on the state, so all members get

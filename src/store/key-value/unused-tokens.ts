@@ -11,6 +11,7 @@ import { compareAndSetCommand, transactionCommand } from '../encoding/commands.t
 import { RESERVED_PREFIXES } from '../encoding/reserved-keys.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { POSITIONS } from '../keyspace/records/hash-index.ts'
+import { MAX_TOKEN_FLOOR } from './token-floor.ts'
 
 /** Up to this many reserved keys, none is deleted. Each further member waits for more, so that usually one acts. */
 const MAX_RESERVED_KEYS = 10_000
@@ -74,7 +75,8 @@ export class UnusedTokens {
       const holder = `${key.slice(0, -TOKEN_SUFFIX.length)}/holder`
       const isLock = key.endsWith(TOKEN_SUFFIX) && holder.length <= this.#keyspace.format.maxKeyBytes
       const token = isLock && this.#find(holder) < 0 ? counterOf(this.#reserved, entry) : 0
-      if (token > 0) unused.push({ key, holder, token })
+      // `epaxos raise-tokens` would overwrite a higher floor, and near 2⁵³ it would stop the locks of all users.
+      if (token > 0 && token <= MAX_TOKEN_FLOOR) unused.push({ key, holder, token })
       count++
       bytes += key.length
       if (bytes > ROUND_BYTES) break

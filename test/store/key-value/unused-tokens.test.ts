@@ -54,6 +54,16 @@ test('deletes nothing if it executes late: after another holder, during one, or 
   }
 })
 
+test('never raises the floor beyond 15 digits, which raise-tokens would overwrite, or to where no lock works', () => {
+  for (const token of [10 ** 15 - 1, 10 ** 15, 2 ** 53 - 1]) {
+    const store = storeWith([])
+    for (const name of NAMES) apply(store, putCommand(`${name}/token`, `${token}`))
+    for (const command of roundOf(store)) apply(store, command)
+    const { value } = readResult(apply(store, incrementCommand('locks/other/token')))
+    assert.is(Number(latin1(value)), token < 10 ** 15 ? token + 1 : 1)
+  }
+})
+
 test('is small and valid with the longest names', () => {
   const longest = (name: string, at: number) => (at % 20 > 1 ? name : name.padEnd(8185 + (at % 20), 'x'))
   const store = storeWith(NAMES.map(longest))
