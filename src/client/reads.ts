@@ -72,7 +72,9 @@ export type KeysArguments = [prefixOrOptions?: Bytes | KeysOptions]
 /** Throws an `EpaxosError` with code `bad_command`. */
 export function keysOptions(given: KeysArguments): KeysOptions {
   if (given.length === 0) return {}
-  const [which] = given
+  const [which, ...others]: readonly unknown[] = given
+  if (others.some((other) => other !== undefined))
+    throw new EpaxosError(ErrorCode.badCommand, 'a page of keys takes one argument: a prefix or { prefix, ...options }')
   if (typeof which === 'string' || isBytes(which)) return { prefix: which }
   assertNames('a page of keys', which, [
     'prefix',

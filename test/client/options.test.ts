@@ -38,6 +38,14 @@ test('a prefix that is undefined does not stand for all keys', async () => {
   await db.close()
 })
 
+test('options after a prefix are not ignored', async () => {
+  await using db: Untyped = await connect(replicas.urls)
+  const given = ['tmp/', { after: 'tmp/1' }]
+  for (const name of ['keys', 'entries']) await rejects(db[name](...given), ['bad_command', /one argument/])
+  for (const name of ['keyPages', 'entryPages']) await rejects(db[name](...given).next(), 'bad_command')
+  assert.equal(await db.keys('tmp/', undefined), await db.keys('tmp/'))
+})
+
 test('each call refuses options that it does not know, and does nothing', async () => {
   const db: Untyped = await connect(replicas.urls)
   const [replica, file] = [replicas.replica(0) as Untyped, { file: 'none', data: 'none', id: 0, replicas: 1 }]
