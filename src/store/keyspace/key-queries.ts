@@ -100,6 +100,10 @@ export class KeyQueries implements Queries, Listings, Watchable {
     }
   }
 
+  get expiredCount(): number {
+    return this.#keyspace.expiredKeys
+  }
+
   cursorOf(bytes: Uint8Array, start: number): number | null {
     return bytes[start] === Query.scan ? readU32(bytes, start + 4) : null
   }

@@ -10,14 +10,15 @@ const test = suite('what scans and listings show of keys that expire')
 
 const nowAt = (site: Site) => site.runner.member.time.now() as number
 
-function apart(roundTripMs: number, body: (sites: Sites) => Promise<void>): Promise<void> {
+function apart(roundTripMs: number, body: (sites: Sites) => Promise<void>, requestTimeoutMs = 5000): Promise<void> {
   const run = async (cluster: Sites) => {
     await cluster.sleep(1000)
     await body(cluster)
     await cluster.sleep(500)
     assert.is(new Set(cluster.sites.map(({ machine }) => machine.stateHash())).size, 1)
   }
-  return withSites(run, { roundTripMs: times(3, (from) => times(3, (to) => (from === to ? 0 : roundTripMs))) })
+  const matrix = times(3, (from) => times(3, (to) => (from === to ? 0 : roundTripMs)))
+  return withSites(run, { roundTripMs: matrix, requestTimeoutMs })
 }
 
 /** Stops the rounds of expiries, as if they were busy with very many other keys. */
@@ -94,6 +95,20 @@ for (const [what, count, padding] of [
         assert.equal(await WAYS[way]?.(cluster.sites), ['lasting'], way)
       }
     }))
+}
+
+for (const way of ['a page', 'a descending page']) {
+  test(`${way} outlasts the request timeout while its due keys are being removed`, async () => {
+    const body = async (cluster: Sites) => {
+      stopRounds(cluster)
+      await cluster.sites[0].redis().call('SET', 'a', 1)
+      await leaveDue(cluster, 14_000)
+      const { result, roundTrips } = await cluster.sites[2].cost(async () => WAYS[way]?.(cluster.sites))
+      assert.equal(result, ['a'])
+      assert.ok(70 * roundTrips > 400, `${roundTrips} round trips`)
+    }
+    await apart(70, body, 400)
+  })
 }
 
 test('a listing agrees with a renewal that is in flight at the expiry time', () =>

@@ -11,6 +11,15 @@ const RETRY_MS = 10
 /** The first step of a scan waits this often for keys that only later steps would show. A round may be in flight. */
 const WAITS_AHEAD = 2
 
+/** What a group keeps between its waits. */
+interface Held {
+  /** It keeps this agreed time, in ms, so that it ends although ever more keys become due. */
+  readonly timeMs: number
+  readonly waits: number
+  /** `Listings.expiredCount` when its last wait began. */
+  readonly expiredCount: number
+}
+
 export interface ListingExpiriesOptions extends Pick<ExpiriesOptions, 'machine' | 'proposals' | 'notReady' | 'arm'> {
   readonly clock: Pick<Clock, 'now' | 'after'>
   readonly expiries: Pick<Expiries, 'passedAt'>
@@ -25,8 +34,7 @@ export interface ListingExpiriesOptions extends Pick<ExpiriesOptions, 'machine' 
  */
 export class ListingExpiries {
   readonly #options: ListingExpiriesOptions
-  /** For each group that has waited: the time that it keeps, so that it ends although ever more keys become due. */
-  readonly #held = new WeakMap<ReadGroup, { readonly timeMs: number; readonly waits: number }>()
+  readonly #held = new WeakMap<ReadGroup, Held>()
   /** No scan that may continue on the local state has begun after this agreed time, in ms. */
   #scanMs = Number.POSITIVE_INFINITY
   /** Resumes the groups that wait for the round in flight; null without one. */
@@ -55,9 +63,11 @@ export class ListingExpiries {
     }
     // The clocks may have been set back.
     this.#scanMs = Math.min(this.#scanMs, passedMs)
+    const { expiredCount } = listings
     const held = this.#held.get(group) ?? {
       timeMs: continues ? this.#scanMs : expiries.passedAt(group.sinceMs),
       waits: 0,
+      expiredCount,
     }
     const timeMs = Math.min(held.timeMs, passedMs)
     const reads = listings.readsOfDue(group.bytes, start, end, timeMs, cursor === 0 && held.waits < WAITS_AHEAD)
@@ -65,7 +75,9 @@ export class ListingExpiries {
       if (cursor !== null) this.#scanMs = Math.max(this.#scanMs, timeMs)
       return false
     }
-    this.#held.set(group, { timeMs, waits: held.waits + 1 })
+    // A mass expiry can take longer than the request timeout, which therefore counts from the last progress.
+    if (expiredCount !== held.expiredCount) group.sinceMs = clock.now()
+    this.#held.set(group, { timeMs, waits: held.waits + 1, expiredCount })
     if (this.#waiting === null) this.#propose(reads, resume)
     else this.#waiting.push(resume)
     return true
