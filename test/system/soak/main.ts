@@ -19,7 +19,7 @@ import { HANG_MS, until } from '../../support/until.ts'
 import { Violation } from '../chaos/round.ts'
 import { IDS } from '../leaks/cluster.ts'
 import { Ports, SECRET } from '../leaks/ports.ts'
-import { http, metric } from '../leaks/recurring.ts'
+import { http, metric, OF_CLIENTS } from '../leaks/recurring.ts'
 import { LiveCluster } from '../live/cluster.ts'
 import { activities, bodyOf, Counter, FOLLOWER } from './activities.ts'
 import { Load } from './load.ts'
@@ -80,6 +80,12 @@ async function patiently<Result>(call: () => Promise<Result>): Promise<Result> {
   }
 }
 
+/** At the pace of the load, these caches would still be growing in the second half. Rows take the replicas in turn. */
+async function fillCaches(ports: Ports): Promise<void> {
+  for (const { bound, repeat } of OF_CLIENTS)
+    for (let n = 0; n < IDS.length * (bound?.count ?? 0); n++) await patiently(() => repeat(ports, n))
+}
+
 async function haveEqualStates(ports: Ports): Promise<boolean> {
   const statusOf = async (id: number): Promise<Status> => JSON.parse(bodyOf(await http(ports, id, 'GET /status')))
   const statuses = await Promise.all(ALL.map(statusOf))
@@ -94,6 +100,7 @@ async function soak(cluster: LiveCluster): Promise<string[]> {
     redis: ALL.map((id) => cluster.redisPort(id)),
   }
   const [ports, counter] = [new Ports(numbers, null), new Counter()]
+  await fillCaches(ports)
   const load = new Load(activities(ports, counter))
   const quarters: Sample[][][] = []
   const problems: string[] = []
