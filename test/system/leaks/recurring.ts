@@ -317,8 +317,8 @@ export const OF_CLIENTS: readonly Recurring<Ports>[] = [
     lanes: 24,
     async repeat(cluster, n) {
       // A chosen name stays until a sweep closes it, so these recur. Their results must go.
-      const session = `Epaxos-Session: ${unique(n % 100)}\r\nEpaxos-Request: ${n + 1}\r\n`
-      await http(cluster, n % 3, 'PUT /kv/key', 'value', session)
+      const numbers = `Epaxos-Request: ${n + 1}\r\nEpaxos-Acknowledged: ${n}\r\n`
+      await http(cluster, n % 3, 'PUT /kv/key', 'value', `Epaxos-Session: ${unique(n % 100)}\r\n${numbers}`)
     },
     expired: (cluster) =>
       until(async () => (await metric(cluster, 0, 'epaxos_session_requests')) === 0, 'the sessions to expire'),
