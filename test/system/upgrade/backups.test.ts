@@ -21,12 +21,15 @@ import {
   serveRedis,
 } from '../../../src/index.ts'
 import { Client as RedisClient } from '../../server/redis/compatibility/conversation.ts'
+import { STEP_COMMANDS } from '../../store/transaction-steps.ts'
 import { freePorts } from '../../support/ports.ts'
 import { rejects } from '../../support/throws.ts'
+import { assertTransactions } from './stored-transactions.ts'
 
 for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number)])) {
   const test = suite(`a restored backup of format ${format}`)
   const file = join(import.meta.dirname, `format-${format}.backup`)
+  const newStore = () => new KeyValueStore(format >= 17 ? { commands: STEP_COMMANDS } : {})
 
   let replica: Replica
   let redis: RedisClient
@@ -38,12 +41,12 @@ for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number
     const data = join(folder, 'data')
     cleanups.push(() => rmSync(folder, { recursive: true }))
     const member = { file, id: 0, replicas: 1 }
-    const raised = await restoreBackup({ ...member, data: join(folder, 'raised'), machine: new KeyValueStore() })
+    const raised = await restoreBackup({ ...member, data: join(folder, 'raised'), machine: newStore() })
     assert.is(raised.tokenFloor, 10 ** 12 + 102)
-    const { about } = await restoreBackup({ ...member, data, machine: new KeyValueStore(), tokenFloor: 0 })
+    const { about } = await restoreBackup({ ...member, data, machine: newStore(), tokenFloor: 0 })
     assert.is(about.formatVersion, format)
     const [peerPort, port] = (await freePorts(2)) as [number, number]
-    replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: new KeyValueStore() })
+    replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: newStore() })
     cleanups.push(() => replica.close())
     await replica.ready()
     const http = await serveClients(replica, { host: '127.0.0.1', port })
@@ -129,6 +132,11 @@ for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number
         'pexpiretime bitmap': ':4102444800004',
         [`get ${'k'.repeat(8192)}`]: 'long',
       }))
+  }
+
+  if (format >= 17) {
+    test('has the keys, the feed and the timers of its transactions', async () =>
+      assertTransactions(await logIn('root', 'a password'), '{backup}'))
   }
 
   test('has its cached script', async () => {

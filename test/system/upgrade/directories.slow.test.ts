@@ -23,15 +23,18 @@ import {
   type Contents,
   connectRedis,
   embeddedProgram,
+  incrementInSession,
   LAST_KEY,
   type Recorded,
   readContents,
   STORED_CLUSTERS,
   type StoredCluster,
   type StoredRawNodes,
+  TAGS,
 } from './directories.ts'
 import { Features } from './features.ts'
 import { RawNodes } from './raw-nodes.ts'
+import { assertTransactions } from './stored-transactions.ts'
 
 const test = sideBySide('the data directories that each release has written', 2)
 const withTar = requiring(test, 'tar', 'packages of test/server/redis/applications')
@@ -101,10 +104,22 @@ async function assertOtherState(cluster: LiveCluster, { isEmbedded }: StoredClus
   }
 }
 
+/** Checks such state that is new in format 17. This changes stored keys. */
+async function assertStateOf17(cluster: LiveCluster, { isEmbedded }: StoredCluster): Promise<void> {
+  await using db = await connect(cluster.url(0))
+  for (const tag of TAGS) {
+    assert.is((await db.elect(tag)).term, Number(await db.get(`${tag}term`)) + 1)
+    if (isEmbedded) await assertTransactions(db, tag)
+  }
+  if (isEmbedded) return
+  assert.match(await incrementInSession(cluster.url(0), 1), 'session_expired')
+  assert.is(await incrementInSession(cluster.url(0), 2), '2')
+}
+
 async function openAndUpgrade(format: number, stored: StoredCluster): Promise<void> {
   const { name, journals, isEmbedded } = stored
   const { contents, stateHash } = recordOf<Recorded>(format, name)
-  const program = isEmbedded ? await embeddedProgram(WORKING_TREE, 1) : WORKING_TREE.program
+  const program = isEmbedded ? await embeddedProgram(WORKING_TREE, 1, format) : WORKING_TREE.program
   const prepare = async (folder: string) => extract(format, name, folder)
   await LiveCluster.use(
     { replicas: journals.length, program: () => program, prepare, unready: true },
@@ -132,6 +147,7 @@ async function openAndUpgrade(format: number, stored: StoredCluster): Promise<vo
       for (const id of cluster.ids) cluster.start(id)
       await settle(cluster)
       await assertContents(cluster, { ...written, ...Object.fromEntries(kept) })
+      if (format >= 17) await assertStateOf17(cluster, stored)
     },
   )
 }

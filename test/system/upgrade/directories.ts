@@ -44,15 +44,24 @@ export const LAST_KEY = 'last'
 /** A script that the cluster has cached. */
 export const CACHED_SCRIPT = "return redis.call('get', KEYS[1])"
 
+/** By database: the tag of the transactions and the name of the election that were written with it. */
+export const TAGS = ['{checkpoint}', '{journal}'] as const
+
+/** Increments a key in the session that expires in a cluster of three. Returns the new value, or the error. */
+export async function incrementInSession(url: string, request: number): Promise<string> {
+  const headers = { 'Epaxos-Session': 'chosen', 'Epaxos-Request': `${request}` }
+  return await (await fetch(`${url}/kv/requests/increment`, { method: 'POST', headers })).text()
+}
+
 /** The path of the tar archive of a format, which is compressed with Brotli. */
 export function archiveOf(format: number): string {
   return join(import.meta.dirname, `format-${format}.directories.tar.br`)
 }
 
-/** Returns the start of the command line of embedded-replica.ts, with a build and a version of its state machine. */
-export async function embeddedProgram({ folder }: Build, version: number): Promise<Program> {
+/** Returns the start of the command line of embedded-replica.ts, which describes the arguments. */
+export async function embeddedProgram({ folder }: Build, version: number, format: number): Promise<Program> {
   const line = await programLine(join(import.meta.dirname, 'embedded-replica.ts'))
-  return [process.execPath, ...line, join(folder, 'dist/index.js'), `${version}`]
+  return [process.execPath, ...line, join(folder, 'dist/index.js'), `${version}`, `${format}`]
 }
 
 export function connectRedis(port: number): Connection {

@@ -1,10 +1,11 @@
 /**
- * An application that embeds a replica, with a command of its own. Its arguments are the entry point of a build, the
- * version of the state machine, and the command line that `LiveCluster` gives to `epaxos`.
+ * An application that embeds a replica, with commands of its own. Its arguments are the entry point of a build, the
+ * version of the state machine, the format of its directory, and the command line that `LiveCluster` gives to `epaxos`.
  */
 import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import type { JournalKind } from '../../../src/consensus/storage/journal.ts'
+import { STEP_COMMANDS } from '../../store/transaction-steps.ts'
 
 const text = { type: 'string' } as const
 const { values, positionals } = parseArgs({
@@ -12,7 +13,7 @@ const { values, positionals } = parseArgs({
   strict: false,
 })
 const { peers, client, redis, data } = values as Record<'peers' | 'client' | 'redis' | 'data', string>
-const [entry, version] = positionals as [string, string]
+const [entry, version, format] = positionals as [string, string, string]
 const epaxos: typeof import('../../../src/index.ts') = await import(pathToFileURL(entry).href)
 
 const charge = {
@@ -23,6 +24,7 @@ const charge = {
   },
 }
 
+const commands = { charge, ...(Number(format) >= 17 && STEP_COMMANDS) }
 const journal = process.env.EPAXOS_JOURNAL as JournalKind | undefined
 const replica = await epaxos.Replica.open({
   id: 0,
@@ -30,7 +32,7 @@ const replica = await epaxos.Replica.open({
   // After a change of epoch, the directory keeps the address that it was written with.
   listen: peers,
   data,
-  machine: new epaxos.KeyValueStore({ commands: { charge }, version: Number(version) }),
+  machine: new epaxos.KeyValueStore({ commands, version: Number(version) }),
   ...(journal !== undefined && { journal }),
 })
 const addressOf = (address: string) => ({ host: '127.0.0.1', port: Number(address.split(':')[1]) })

@@ -8,11 +8,14 @@ import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
 import type { Replica } from '../../../src/index.ts'
 import { Client as RedisClient } from '../../server/redis/compatibility/conversation.ts'
+import { STEP_COMMANDS } from '../../store/transaction-steps.ts'
 import { Cli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { buildOf, WORKING_TREE } from './builds.ts'
+import { storeTransactions } from './stored-transactions.ts'
 
 type Sources = typeof import('../../../src/index.ts') &
+  typeof import('../../../src/core/protocol/cluster-version.ts') &
   typeof import('../../../src/consensus/node/base/requests.ts') &
   typeof import('../../../src/consensus/execution/groups.ts') &
   typeof import('../../../src/consensus/execution/results.ts')
@@ -21,10 +24,12 @@ const [commit] = process.argv.slice(2)
 const { load, loadSources, program } = commit === undefined ? WORKING_TREE : buildOf(commit)
 const epaxos = await loadSources<Sources>(
   'index.ts',
+  'core/protocol/cluster-version.ts',
   'consensus/node/base/requests.ts',
   'consensus/execution/groups.ts',
   'consensus/execution/results.ts',
 )
+const format = epaxos.FORMAT_VERSION
 const { connect } = await load<typeof import('../../../src/client/index.ts')>('client/index.js')
 
 /** The TTL of a key and a lock that are in the backup, and have expired when it is restored. */
@@ -72,14 +77,13 @@ async function openSession(replica: Replica): Promise<Uint8Array> {
 await withFolder(async (folder) => {
   const [peerPort, port] = (await freePorts(2)) as [number, number]
   const [url, data] = [`http://127.0.0.1:${port}`, join(folder, 'data')]
-  const machine = new epaxos.KeyValueStore()
+  const machine = new epaxos.KeyValueStore(format >= 17 ? { commands: STEP_COMMANDS } : {})
   const replica = await epaxos.Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine })
   await replica.ready()
   const http = await epaxos.serveClients(replica, { host: '127.0.0.1', port })
   const server = await epaxos.serveRedis(replica, { host: '127.0.0.1', port: 0 })
 
   const redis = new RedisClient(server.port)
-  const { format } = replica.status()
   for (const command of format >= 14 ? [...COMMANDS, ...COMMANDS_OF_14] : COMMANDS)
     assert.not.match(await redis.ask(command), /^-/, command)
   redis.close()
@@ -104,6 +108,7 @@ await withFolder(async (folder) => {
   // This key holds the token floor of elections.
   await db.put('leaders/', '100')
   for (let count = 0; count < 2; count++) await (await db.elect('scheduler')).resign()
+  if (format >= 17) await storeTransactions(db, '{backup}')
   await db.lock('held', { ttlMs: SHORT_TTL_MS })
   await db.put('expired', 'v', { ttlMs: SHORT_TTL_MS })
 

@@ -16,15 +16,18 @@ import {
   CACHED_SCRIPT,
   connectRedis,
   embeddedProgram,
+  incrementInSession,
   LAST_KEY,
   type Recorded,
   readContents,
   STORED_CLUSTERS,
   type StoredCluster,
   type StoredRawNodes,
+  TAGS,
 } from './directories.ts'
 import { Features } from './features.ts'
 import { RawNodes } from './raw-nodes.ts'
+import { storeTransactions } from './stored-transactions.ts'
 
 const [commit] = process.argv.slice(2)
 const build = commit === undefined ? WORKING_TREE : buildOf(commit)
@@ -55,15 +58,45 @@ const COMMANDS = [
   ['eval', CACHED_SCRIPT, '1', 'greeting'],
 ]
 
-/** Fills a database, takes a lock once, and calls the command of an embedded replica. */
-async function fill(cluster: LiveCluster, database: number, isEmbedded: boolean): Promise<void> {
+const STORE_TIME = `local time = redis.call('time')
+redis.call('rpush', KEYS[1], time[1], time[2], redis.call('publish', 'news', 'script'))`
+
+/** A flush, a `WATCH`, messages, the times of keys, and the time of an expiry. They precede the other commands. */
+const COMMANDS_OF_17 = [
+  ...words('mset flushed v watched 1', 'flushdb', 'set due v px 1'),
+  ...words('watch watched', 'multi', 'incr watched', 'publish news transaction', 'exec'),
+  ['eval', STORE_TIME, '1', 'times'],
+  ['eval', STORE_TIME, '1', 'times'],
+]
+
+/** Fills a database, takes a lock once, and calls the commands of an embedded replica. */
+async function fill(cluster: LiveCluster, database: 0 | 1, isEmbedded: boolean): Promise<void> {
   const redis = connectRedis(cluster.redisPort(database % cluster.ids.length))
-  for (const command of [['select', `${database}`], ...COMMANDS]) await redis.call(...command)
+  const commands = format >= 17 ? [...COMMANDS_OF_17, ...COMMANDS] : COMMANDS
+  for (const command of [['select', `${database}`], ...commands]) await redis.call(...command)
   redis.disconnect()
   const db = await connect(cluster.url(0))
   await (await db.lock('job')).release()
   if (isEmbedded) await db.call('charge', 'ada')
+  if (format >= 17) {
+    // Above the token floor of a restore, the first term follows the time.
+    await db.put('leaders/', `${10 ** 12}`)
+    const leader = await db.elect(TAGS[database])
+    await db.put(`${TAGS[database]}term`, `${leader.term}`)
+    await leader.resign()
+    if (isEmbedded) await storeTransactions(db, TAGS[database])
+  }
   await db.close()
+}
+
+/** Waits a minute, until ticks have expired all sessions. Then it restarts the members, which must tick no more. */
+async function expireSessions(cluster: LiveCluster, flags: string[]): Promise<void> {
+  const metrics = async () => (await fetch(`${cluster.url(0)}/metrics`)).text()
+  await until('the sessions have expired', async () => /^epaxos_session_requests(\{.*\})? 0$/m.test(await metrics()))
+  await Promise.all(cluster.ids.map((id) => cluster.stop(id, 'SIGTERM')))
+  flags.length = 0
+  for (const id of cluster.ids) cluster.start(id)
+  await cluster.allReady()
 }
 
 async function run(...line: string[]): Promise<void> {
@@ -73,24 +106,29 @@ async function run(...line: string[]): Promise<void> {
 
 /**
  * Database 0 is in a checkpoint, except at replica 1, which has none. Database 1 and the commands whose effect depends
- * on the format are only in the journal. An embedded replica changes the epoch between them.
+ * on the format are only in the journal. Between them, an embedded replica changes the epoch, and from format 17 on a
+ * named session of the other clusters expires.
  */
 async function writeCluster({ name, journals, isEmbedded, end }: StoredCluster, folder: string): Promise<void> {
-  let program = isEmbedded ? await embeddedProgram(build, 0) : build.program
+  let program = isEmbedded ? await embeddedProgram(build, 0, format) : build.program
   const before = (_: string, id: number) => ['env', `EPAXOS_JOURNAL=${journals[id]}`]
-  await LiveCluster.use({ replicas: journals.length, program: () => program, before }, async (cluster) => {
+  const hasSession = format >= 17 && !isEmbedded
+  const flags = hasSession ? ['--session-ttl-ms', '60000'] : []
+  await LiveCluster.use({ replicas: journals.length, program: () => program, before, flags }, async (cluster) => {
     await fill(cluster, 0, isEmbedded)
+    if (hasSession) assert.is(await incrementInSession(cluster.url(0), 1), '1')
     // A backup takes a checkpoint.
     for (const id of cluster.ids.filter((id) => id !== 1))
       await run('backup', join(cluster.folder, `${id}.backup`), '--url', cluster.url(id))
     if (isEmbedded) {
       await cluster.stop(0, 'SIGTERM')
-      program = await embeddedProgram(build, 1)
+      program = await embeddedProgram(build, 1, format)
       cluster.start(0)
       await cluster.allReady()
       await run('upgrade', '--url', cluster.url(0))
       await until('the next epoch serves', async () => (await cluster.status(0)).epoch > 0 && cluster.isReady(0))
     }
+    if (hasSession) await expireSessions(cluster, flags)
     await fill(cluster, 1, isEmbedded)
     const features = new Features(format)
     await features.tryAll(() => connectRedis(cluster.redisPort(0)), 'stored')
