@@ -249,7 +249,9 @@ export class Replicator {
       if (this.#queuedBytes > 2 * queueBytes) this.#leave(stream, 'this follower applies the writes too slowly')
     } else if (loading === null) throw new EpaxosError(ErrorCode.malformed, 'a member has sent an unwanted checkpoint')
     else if (piece.type === 'chunk') {
-      loading.sections.getOrInsert(piece.section, []).push(piece.bytes)
+      const chunks = loading.sections.get(piece.section) ?? []
+      chunks.push(piece.bytes)
+      loading.sections.set(piece.section, chunks)
       loading.bytes += piece.bytes.length
       // A checkpoint also has the sessions. A machine without `sizes` has no limit.
       if (this.#options.machine.sizes !== undefined) this.#assertFits(loading.bytes / 2)

@@ -46,7 +46,7 @@ export class ViewExpiries {
     const deadlineMs = deadlineOf(this.#keyspace, key)
     if (deadlineMs === Number.POSITIVE_INFINITY) return
     const name = latin1(key)
-    this.#deadlines.getOrInsert(name, deadlineMs)
+    if (!this.#deadlines.has(name)) this.#deadlines.set(name, deadlineMs)
     if (deadlineMs > this.#timeMs || this.#named.has(name)) return
     this.hasMissed = true
     try {
