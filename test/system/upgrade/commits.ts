@@ -9,6 +9,7 @@ export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '0.4.0': '1ca489850685b1d5f1154795045b9d47c0668c61',
   '0.5.0': '5b693b5525e343c8c6e816dcace4ac9261984e04',
   '0.6.0': 'caaeadab6d092d8b925dea19b60bb132d9057844',
+  '0.7.0': '8c6bb9d9e1aa2b751a70c1bcb82c9650254235b3',
 }
 
 /** The release that introduced each format, if it has a commit, oldest first. */
