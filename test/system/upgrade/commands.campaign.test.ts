@@ -94,70 +94,73 @@ class Pair {
   }
 }
 
-for (const { format, release, commit } of RELEASED) {
-  const version = { format, machine: 0 }
-  const agree = (what: string, body: (pair: Pair, random: Random) => void) =>
+/** Defines a test for each release. The cheap cases come first, so that they kill a mutant of any format soon. */
+function agree(what: string, body: (pair: Pair, random: Random, version: ClusterVersion) => void): void {
+  for (const { format, release, commit } of RELEASED) {
     withGit(`${release}: ${what}`, async () => {
+      const version = { format, machine: 0 }
       const pair = new Pair(await partsOf(buildOf(commit)), version)
-      body(pair, new Random(seed))
+      body(pair, new Random(seed), version)
       pair.swapStates()
     })
-
-  for (const [name, commands] of Object.entries(LIMIT_CASES)) {
-    // The release accepts such a script, and takes the counts for an argument.
-    const isRefused = name === WITH_RECEIVERS && version.format < 14
-    const refusal = 'refused with bad_command: invalid key-value command: counts of receivers need format 14'
-    agree(name, (pair) => pair.compare(commands(), isRefused ? refusal : undefined))
   }
+}
 
-  agree('every name of a command, and unknown ones', (pair) => {
-    const names = TABLE.commands.flatMap(({ name, subcommands }) => [
-      [name],
-      ...[...subcommands.keys()].map((sub) => [name, sub]),
-    ])
-    for (const words of [...names, ['unknown'], ['object', 'unknown']]) {
-      const command = dataCommand(words.join('|'), ['a'], ['1'])
-      pair.compare([command, sequenceCommand([command]), script('return redis.acl_check_cmd(unpack(ARGV))', [], words)])
-      for (const args of [[], ['a'], ['a', 1], ['a', 1, 1]])
-        pair.compare(ENCODERS.flatMap((encode) => encode([...words, ...args])))
-    }
-  })
+for (const [name, commands] of Object.entries(LIMIT_CASES)) {
+  // The release accepts such a script, and takes the counts for an argument.
+  const refusal = 'refused with bad_command: invalid key-value command: counts of receivers need format 14'
+  agree(name, (pair, _, { format }) =>
+    pair.compare(commands(), name === WITH_RECEIVERS && format < 14 ? refusal : undefined),
+  )
+}
 
-  agree('the calls in the current syntax of each command', (pair, random) => {
-    const shape = { count: 8, lengths: [1, 70] }
-    for (const type of new Set(DEFINITIONS.flatMap(typesFor))) {
-      const snapshot = Array.from(new Fixture(type, shape, version).store.snapshot(), (chunk) => chunk.slice())
-      for (const definition of DEFINITIONS.filter((one) => typesFor(one).includes(type))) {
-        for (const args of callsOf(definition, shape)) {
-          const words = [...definition.name.split('|'), ...args]
-          for (const encode of ENCODERS) {
-            pair.restore(snapshot)
-            pair.compare([...encode(words), ...encode(strained(words, random))])
-          }
+agree('every name of a command, and unknown ones', (pair) => {
+  const names = TABLE.commands.flatMap(({ name, subcommands }) => [
+    [name],
+    ...[...subcommands.keys()].map((sub) => [name, sub]),
+  ])
+  for (const words of [...names, ['unknown'], ['object', 'unknown']]) {
+    const command = dataCommand(words.join('|'), ['a'], ['1'])
+    pair.compare([command, sequenceCommand([command]), script('return redis.acl_check_cmd(unpack(ARGV))', [], words)])
+    for (const args of [[], ['a'], ['a', 1], ['a', 1, 1]])
+      pair.compare(ENCODERS.flatMap((encode) => encode([...words, ...args])))
+  }
+})
+
+agree('the calls in the current syntax of each command', (pair, random, version) => {
+  const shape = { count: 8, lengths: [1, 70] }
+  for (const type of new Set(DEFINITIONS.flatMap(typesFor))) {
+    const snapshot = Array.from(new Fixture(type, shape, version).store.snapshot(), (chunk) => chunk.slice())
+    for (const definition of DEFINITIONS.filter((one) => typesFor(one).includes(type))) {
+      for (const args of callsOf(definition, shape)) {
+        const words = [...definition.name.split('|'), ...args]
+        for (const encode of ENCODERS) {
+          pair.restore(snapshot)
+          pair.compare([...encode(words), ...encode(strained(words, random))])
         }
       }
     }
-  })
+  }
+})
 
-  agree('random commands', (pair, random) => {
-    for (let round = 0; round < 100; round++) {
-      const mix = randomMix(random)
-      for (let i = 0; i < 200 && mix.length > 0; i++)
-        pair.compare(random.pick(ENCODERS)(strained(randomCommand(random, mix), random)))
-      pair.swapStates()
-      pair.compare(random.pick(ENCODERS)(['flushall']))
-    }
-  })
+agree('random commands', (pair, random) => {
+  for (let round = 0; round < 100; round++) {
+    const mix = randomMix(random)
+    for (let i = 0; i < 200 && mix.length > 0; i++)
+      pair.compare(random.pick(ENCODERS)(strained(randomCommand(random, mix), random)))
+    pair.swapStates()
+    pair.compare(random.pick(ENCODERS)(['flushall']))
+  }
+})
 
-  agree('random opcodes and transactions', (pair, random) => {
-    const drawn = new Commands(random, ['a', 'b', 'c', 'locks/a', ...LONG_KEYS])
-    pair.compare(Array.from({ length: 5000 }, () => drawn.next()))
-  })
+agree('random opcodes and transactions', (pair, random) => {
+  const drawn = new Commands(random, ['a', 'b', 'c', 'locks/a', ...LONG_KEYS])
+  pair.compare(Array.from({ length: 5000 }, () => drawn.next()))
+})
 
-  agree('random programs', (pair, random) => {
-    const programs = new Programs(random)
-    pair.compare(Array.from({ length: 50 }, () => wideScript(script(programs.next(), [], []))))
-  })
-}
+agree('random programs', (pair, random) => {
+  const programs = new Programs(random)
+  pair.compare(Array.from({ length: 50 }, () => wideScript(script(programs.next(), [], []))))
+})
 
 test.run()

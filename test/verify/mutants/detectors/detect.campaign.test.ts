@@ -29,7 +29,8 @@ test('no detector kills the unchanged source', async () => {
 
 test('a command that is added with `since` is as unknown in older formats as it is to their releases', async () => {
   const detector = { by: 'test', file: RELEASE_COMPARISON } as const
-  const { killed, verdict } = await detect({ name: '', patches: [NEW_COMMAND], detector }, 5)
+  // The whole comparison runs, which takes minutes for each release.
+  const { killed, verdict } = await detect({ name: '', patches: [NEW_COMMAND], detector }, 20)
   assert.not.ok(killed, verdict)
 })
 
