@@ -10,7 +10,9 @@ import { Disk } from './disk.ts'
 
 const INSTALLED = join(import.meta.dirname, '../../../.ci/guest')
 const QEMU = 'qemu-system-x86_64'
-const MACHINE = '-accel kvm -accel tcg -cpu Nehalem -m 2048 -nodefaults -display none -serial stdio -no-reboot'
+
+/** The CPU is always emulated: inside a virtual machine, KVM can start and then halt the guest at an instruction. */
+const MACHINE = '-accel tcg -cpu Nehalem -m 2048 -nodefaults -display none -serial stdio -no-reboot'
 
 /** All but the first three only save time under emulation. */
 const KERNEL_OPTIONS =
