@@ -179,6 +179,19 @@ test('a message behind a read is sent while the cluster refuses writes', () =>
     assert.match(((await sites[0].redis().call('INCR', 'k')) as Failure).text, /^READONLY/)
   }, NEAR))
 
+test('such a message is sent at a reset too, because the cluster may accept the write behind it', () =>
+  withSites(async ({ sites, sleep }) => {
+    await sites[0].runner.change({ kind: 'writes', isReadOnly: true }, false)
+    await sleep(3000)
+    const subscribers = await Promise.all(sites.map((site) => subscribe(site)))
+    const redis = sites[0].redis()
+    void redis.pipeline([['GET', 'other'], plain('m'), ['INCR', 'k']])
+    await sleep(5)
+    redis.reset()
+    await sleep(500)
+    for (const { messages } of subscribers) assert.equal(messages, ['m'])
+  }, NEAR))
+
 test('a logged message interferes with the commands of its own connection, and with no key of its name', () => {
   const store = new KeyValueStore()
   const footprintOf = (command: Uint8Array) => {

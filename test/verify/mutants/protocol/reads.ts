@@ -165,7 +165,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     detector: { by: 'test', file: 'consensus/node/clients/reads/reads.test.ts' },
   },
   {
-    name: 'several keys are read without the log',
+    name: 'a read of several keys probes only the first',
     patches: [
       {
         file: 'core/engine/footprint.ts',
@@ -173,7 +173,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
         to: '    if (keyWords < 2 || this.#writeWords > 0',
       },
     ],
-    detector: { by: 'test', file: 'consensus/node/clients/reads/quorum-reads.slow.test.ts', isFull: true },
+    detector: { by: 'simulator', variant: 'atomic' },
   },
   {
     name: 'a read of several keys is not checked',

@@ -55,7 +55,16 @@ export const PUBSUB: readonly Mutant[] = [
     'void listener',
     SIMULATOR,
   ),
-  mutant('a cut link ends the counts', COUNTS, 'this.#notices.askForAddresses()', 'void 0', COUNTED),
+  {
+    name: 'pub/sub: a cut link ends the counts',
+    // Either end of the link can ask for the sign of life.
+    patches: [COUNTS, 'server/redis/pubsub/silent-members.ts'].map((file) => ({
+      file,
+      from: 'this.#notices.askForAddresses()',
+      to: 'void 0',
+    })),
+    detector: COUNTED,
+  },
   mutant('a silent member still counts', COUNTS, 'if (silentMs > OUTAGE_SILENCE_MS) continue', '', COUNTED),
   mutant(
     'every script needs its counts',
