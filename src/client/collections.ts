@@ -203,9 +203,13 @@ export class Stream extends Collection {
     return (await this.change('xadd', ...trim, '*', ...Object.entries(fields).flat())) as string
   }
 
-  /** Up to `limit` entries after an id, which need not exist; by default from the start. */
-  async entries(after = '0-0', limit = 1000): Promise<readonly StreamEntry[]> {
-    const found = (await this.read('xrange', `(${after}`, '+', 'COUNT', limit)) as unknown
+  /**
+   * Without arguments, all entries; rejects with code `too_large` if they do not fit one reply. Otherwise a page: up to
+   * `limit` entries (default 1,000) after an id, which need not exist. The last id of a page is `after` for the next.
+   */
+  async entries(after?: string, limit?: number): Promise<readonly StreamEntry[]> {
+    const count = after === undefined && limit === undefined ? [] : ['COUNT', limit ?? 1000]
+    const found = (await this.read('xrange', `(${after ?? '0-0'}`, '+', ...count)) as unknown
     return ((found ?? []) as readonly [string, readonly string[]][]).map(([id, fields]) => ({
       id,
       fields: Object.fromEntries(pairsOf(fields)),

@@ -36,6 +36,20 @@ test('each type is changed at one replica, and read at another one', async () =>
   assert.equal([await get('/list/absent'), await post('/list/absent/pop')], [[], null])
 })
 
+test('a stream is read whole, unless a cursor or a limit asks for a page, and fails if it does not fit', async () => {
+  await using client = await connect(replicas.url(0))
+  const stream = client.stream('long')
+  const ids = await Promise.all(Array.from({ length: 1500 }, (_, n) => stream.add({ n: `${n}` })))
+  const idsOf = (entries: unknown) => (entries as { id: string }[]).map(({ id }) => id)
+  assert.equal(idsOf(await get('/stream/long')), ids)
+  assert.equal(idsOf(await post('/stream/long/entries')), ids)
+  assert.equal(idsOf(await stream.entries()), ids)
+  assert.equal(idsOf(await stream.entries(ids[0])), ids.slice(1, 1001))
+  assert.equal(idsOf(await post('/stream/long/entries', '0-0', 1200)), ids.slice(0, 1200))
+  for (let i = 0; i < 9; i++) await stream.add({ large: 'x'.repeat(1 << 20) })
+  assert.is(await get('/stream/long'), '413 too_large')
+})
+
 test('a pop that is retried in its session removes one element', async () => {
   await post('/list/once/push', 'a', 'b')
   const session = { 'Epaxos-Session': 'pops', 'Epaxos-Request': '1' }
