@@ -32,8 +32,8 @@ export const get = command(
       'A pipe or file receives a string as it is stored. A collection is printed as lines of tab-separated columns.',
       'There and on a terminal, text with control characters is a JSON string, and data that is not UTF-8 is shown as',
       'its length; --json prints all of an element. On a terminal, the type, size and TTL follow on standard error.',
-      'Exit codes: 0 success, 1 not found, or the type changed during the read, 2 usage error, 3 no response, or',
-      'output not writable, 4 no replica reachable, or request refused.',
+      'Exit codes: 0 success, 1 not found, or a collection changed between its pages, 2 usage error, 3 no response,',
+      'or output not writable, 4 no replica reachable, or request refused.',
     ].join('\n'),
     examples: [
       ['epaxos get greeting --url http://127.0.0.1:7002', 'the latest value, from another replica'],
@@ -87,12 +87,16 @@ async function printElements(target: Target, key: string, settings: GetSettings)
   let left = settings.limit ?? (isTTY ? TERMINAL_ELEMENTS : Number.POSITIVE_INFINITY)
   let page: KeyPage | undefined
   do {
-    const response = await askForPage(target, key, Math.min(left, MAX_PAGE_ELEMENTS), page?.next ?? settings.cursor)
+    const cursor = page?.next ?? settings.cursor
+    let response = cursor === undefined && left === Infinity ? await askForPage(target, key, 'all') : null
+    // 413 means too large, and replicas of release 0.7.0 refuse `all` with 400.
+    if (response === null || response.status === 413 || response.status === 400)
+      response = await askForPage(target, key, Math.min(left, MAX_PAGE_ELEMENTS), cursor)
     if (response.status !== 200) return refused('get', response, false)
     const before = page
     page = jsonOf(target, response) as KeyPage
-    if (page.type === 'string' || page.type !== (before ?? page).type) {
-      printError(`get: the type of the key changed while it was read: retry (${ErrorCode.wrongType})`)
+    if (page.type === 'string' || page.etag !== (before ?? page).etag) {
+      printError(`get: the key changed while it was read: retry, or read a part with --limit (${ErrorCode.changed})`)
       return CommandExit.unmet
     }
     if (!(await write(linesOf(page, settings)))) return CommandExit.done
@@ -103,7 +107,7 @@ async function printElements(target: Target, key: string, settings: GetSettings)
   return CommandExit.done
 }
 
-function askForPage(target: Target, key: string, limit: number, cursor = '0') {
+function askForPage(target: Target, key: string, limit: number | 'all', cursor = '0') {
   return ask(target, 'GET', `${keyPath('browse', key)}?limit=${limit}&cursor=${encodeURIComponent(cursor)}`)
 }
 

@@ -16,6 +16,9 @@ const DEFAULT_LIMIT = 100
 /** A page has only as many elements as fit into this size on average, so that encoding it delays no other request. */
 const PAGE_BYTES = 1 << 20
 
+/** The most elements for `limit=all`. Encoding them delays the other requests of the replica. */
+const ALL = 50_000
+
 /** The parameters of `GET /browse/KEY?…`. */
 interface BrowseRequest {
   readonly key: Uint8Array
@@ -42,8 +45,8 @@ const PAGERS: Readonly<Record<Exclude<KeyPage['type'], 'string'>, Pager>> = {
     score: jsonOf(score),
     ...jsonBytes('member', member),
   })),
-  hash: byScan('hlen', 'hscan', fieldsJson),
-  set: byScan('scard', 'sscan', (members) => members.map((member) => jsonBytes('member', member))),
+  hash: byScan('hlen', 'hscan', 'hgetall', fieldsJson),
+  set: byScan('scard', 'sscan', 'smembers', (members) => members.map((member) => jsonBytes('member', member))),
   stream: {
     lengthCommand: 'xlen',
     // The additional entry is the start of the next page.
@@ -71,11 +74,14 @@ function byRank<T>(
   }
 }
 
-function byScan(lengthCommand: string, name: string, json: (items: Uint8Array[]) => object[]): Pager {
+/** A step of a scan has a maximum size, so `limit=all` uses the command `all`. */
+function byScan(lengthCommand: string, name: string, all: string, json: (items: Uint8Array[]) => object[]): Pager {
   return {
     lengthCommand,
-    command: ({ cursor, limit }) => [name, integerOf(cursor), 'COUNT', limit],
-    page([cursor, items]: [Uint8Array, Uint8Array[]]) {
+    command: ({ cursor, limit }) => (limit === ALL ? [all] : [name, integerOf(cursor), 'COUNT', limit]),
+    page(reply, { limit }) {
+      if (limit === ALL) return { elements: json(reply as Uint8Array[]), next: null }
+      const [cursor, items] = reply as [Uint8Array, Uint8Array[]]
       const next = utf8(cursor)
       return { elements: json(items), next: next === '0' ? null : next }
     },
@@ -101,7 +107,7 @@ export function browseKey(key: Uint8Array, call: HttpCall): void {
   const request = {
     key,
     cursor,
-    limit: limitOf(limit, MAX_PAGE_ELEMENTS),
+    limit: limit === 'all' && cursor === '0' ? ALL : limitOf(limit, MAX_PAGE_ELEMENTS),
     consistency: parseConsistency(consistency),
   }
   pageOf(request, call).then(
@@ -122,6 +128,12 @@ async function pageOf(request: BrowseRequest, call: HttpCall): Promise<object> {
   const { type, length, memoryBytes } = first.metadata
   if (type === 'string') return { ...first.metadata, elements: [], next: null }
   const pager = PAGERS[type]
+  if (request.limit === ALL) {
+    const found = length > ALL ? null : await readKey(request, call, pager.command(request))
+    if (found === null || found.metadata.length > ALL) throw TOO_MANY
+    if (found.metadata.type !== type) throw TYPE_CHANGED
+    return { ...found.metadata, ...pager.page(replyOf(found.last), request, found.metadata.length) }
+  }
   const fitting = Math.max(1, Math.floor((PAGE_BYTES * length) / memoryBytes))
   // Elements that are much larger than the average can still make the page too large.
   for (let limit = Math.min(request.limit, fitting); limit > 0; limit >>= 1) {
@@ -137,6 +149,7 @@ async function pageOf(request: BrowseRequest, call: HttpCall): Promise<object> {
 }
 
 const TOO_LARGE = new EpaxosError(ErrorCode.tooLarge, 'page too large: even the smallest exceeds the command limits')
+const TOO_MANY = new EpaxosError(ErrorCode.tooLarge, 'collection too large for limit=all: read it in pages')
 const TYPE_CHANGED = new EpaxosError(ErrorCode.wrongType, 'the type of the key changed while it was read: retry')
 
 /** Of the length commands, only the one for the type of the key succeeds. */

@@ -1,3 +1,6 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { Cli, PROGRAM, runCli } from '../../support/cli.ts'
@@ -39,6 +42,58 @@ test('--limit names the cursor that continues, and --json preserves binary data'
   assert.is((await get('odd', '--limit', '1')).stderr, 'epaxos: get: more elements follow: continue with --cursor 1\n')
   assert.is((await get('odd', '--cursor', '1', '--json')).stdout, '{"index":1,"value64":"/wA="}\n')
   assert.is((await get('odd', '--cursor', 'x y')).code, 2)
+})
+
+/** Runs `epaxos get` through a proxy, which runs a Redis command on the key after each page. */
+async function getChanging([name = '', key = '', ...args]: string[], flags: string[] = [], knowsAll = true) {
+  const proxy = createServer(async ({ url = '' }, response) => {
+    const reply = await fetch(`${replicas.url(0)}${knowsAll ? url : url.replace('limit=all', 'limit=unknown')}`)
+    const body = await reply.text()
+    if (reply.ok) await runOnKey(replicas.replica(0), name, key, ...args)
+    response.writeHead(reply.status).end(body)
+  })
+  await once(proxy.listen(0, '127.0.0.1'), 'listening')
+  await using _ = proxy
+  return await runCli(['get', key, ...flags, '--url', `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`])
+}
+
+test('a collection that changes is printed as it was at one moment', async () => {
+  const replica = replicas.replica(0)
+  const pairs = NUMBERS.flatMap((number) => [number, number])
+  await runOnKey(replica, 'rpush', 'jobs', ...NUMBERS, Uint8Array.of(0xff))
+  await runOnKey(replica, 'zadd', 'ranks', ...pairs)
+  await runOnKey(replica, 'hset', 'fields', ...pairs)
+  await runOnKey(replica, 'sadd', 'members', ...NUMBERS)
+  await Promise.all(NUMBERS.map((number) => runOnKey(replica, 'xadd', 'log', `1-${number}`, 'n', number)))
+  for (const [change, expected] of [
+    ['lpop jobs', [...NUMBERS, '(1 bytes)']],
+    ['zpopmin ranks', NUMBERS],
+    ['del fields', NUMBERS],
+    ['del members', NUMBERS],
+    ['xtrim log MAXLEN 1', NUMBERS],
+  ] as const) {
+    const { code, stdout, stderr } = await getChanging(change.split(' '))
+    assert.equal([code, stderr], [0, ''], change)
+    const values = stdout.match(/[^\t\n]+$/gm) ?? []
+    assert.is(values.toSorted().join(), expected.toSorted().join(), change)
+  }
+})
+
+test('a collection that needs several replies is printed whole, or fails if it changes', async () => {
+  for (let i = 0; i < 9; i++) await runOnKey(replicas.replica(0), 'rpush', 'large', `${i}`.repeat(1 << 20))
+  const { code, stdout } = await get('large')
+  assert.equal([code, stdout.match(/^\d\t\d/gm)], [0, NUMBERS.slice(0, 9).map((i) => `${i}\t${i}`)])
+  const atOlderReplica = await getChanging(['llen', 'long'], [], false)
+  assert.equal([atOlderReplica.code, atOlderReplica.stdout.match(/\d+$/gm)], [0, NUMBERS])
+  await runOnKey(replicas.replica(0), 'sadd', 'many', ...Array.from({ length: 50_001 }, (_, i) => `${i}`))
+  for (const changed of [
+    await getChanging(['lpop', 'large']),
+    await getChanging(['spop', 'many']),
+    await getChanging(['lpop', 'jobs'], ['--limit', '1500']),
+  ]) {
+    assert.match(changed.stderr, /the key changed while it was read.*\(changed\)/)
+    assert.is(changed.code, 1)
+  }
 })
 
 test('--info prints the type, size and TTL', async () => {

@@ -115,7 +115,16 @@ test('pages of large elements are shorter, even if the average element is small'
 test('a missing key and an invalid query are refused', async () => {
   const refusal = async (path: string) => codeOf(await ask(replicas.url(0), 'GET', `/browse/${path}`))
   assert.is(await refusal('missing'), 'not_found')
-  for (const query of ['limit=0', 'limit=1001', 'cursor=-1', 'cursor=1-1', 'cursor=', 'consistency=min', 'x=1']) {
+  for (const query of [
+    'limit=0',
+    'limit=1001',
+    'limit=all&cursor=1',
+    'cursor=-1',
+    'cursor=1-1',
+    'cursor=',
+    'consistency=min',
+    'x=1',
+  ]) {
     assert.is(await refusal(`list?${query}`), 'malformed', query)
   }
 })
