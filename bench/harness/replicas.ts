@@ -119,9 +119,10 @@ export async function loadOn(subject: Replicas, flags: Readonly<Record<string, s
   const args = Object.entries(flags).flatMap(([name, value]) => [`--${name}`, String(value)])
   const child = spawn(process.execPath, [subject.program, 'bench', '--json', ...urls, ...pids, ...args], {
     stdio: ['ignore', 'pipe', 'pipe'],
+    // Later loads find the keys of earlier ones. Older builds always keep them, and would refuse the flag.
+    env: { ...process.env, EPAXOS_KEEP_KEYS: 'true' },
   })
-  // The note about overwritten keys does not concern a temporary cluster.
-  createInterface(child.stderr).on('line', (line) => line.startsWith('note:') || console.error(line))
+  createInterface(child.stderr).on('line', (line) => /^note:|EPAXOS_KEEP_KEYS/.test(line) || console.error(line))
   const samples = [cpuSample()]
   const timer = setInterval(() => samples.push(cpuSample()), CPU_SAMPLE_MS)
   try {

@@ -65,7 +65,7 @@ test('the rate is independent of responses, and latency counts from when a comma
     assert.ok(p50 <= p90 && p90 <= p99 && p99 <= p999 && p999 <= p9999 && p9999 <= max)
   }))
 
-test('runs beside different members share no keys, announce them, and --clean deletes only those', () =>
+test('runs beside different members share no keys, and delete only their own', () =>
   LiveCluster.use({}, async (cluster) => {
     const bench = (id: number, ...args: string[]) => runCli(['bench', '--url', cluster.url(id), '--json', ...args])
     const flags = ['--warmup', '0', '--seconds', '2.5', '--outstanding', '200']
@@ -74,7 +74,7 @@ test('runs beside different members share no keys, announce them, and --clean de
     ).entries()) {
       const { slow, commands, members, timeline } = JSON.parse(stdout) as BenchResult
       assert.is(slow, 0)
-      assert.match(stderr, /^note: this overwrites .* They stay/)
+      assert.is(stderr, '')
       assert.equal([members.length, members[0]?.id, members[0]?.commands], [1, id, commands])
       assert.equal(
         timeline.map(({ second }) => second),
@@ -85,11 +85,13 @@ test('runs beside different members share no keys, announce them, and --clean de
         commands,
       )
     }
-    await bench(0, '--conflicts', '100', '--warmup', '0', '--seconds', '0.2')
-    await fetch(`${cluster.url(0)}/kv/ownkkkkk`, { method: 'PUT', body: 'stays' })
+    const keys = async () => ((await (await fetch(`${cluster.url(2)}/keys`)).json()) as { keys: unknown[] }).keys
+    assert.equal(await keys(), [])
+    await bench(0, '--conflicts', '50', '--warmup', '0', '--seconds', '0.2', '--keep-keys')
+    assert.ok((await keys()).length > 1)
+    await fetch(`${cluster.url(0)}/kv/~eb/kkkk`, { method: 'PUT', body: 'stays' })
     assert.is((await bench(1, '--clean')).code, 0)
-    const { keys } = (await (await fetch(`${cluster.url(2)}/keys`)).json()) as { keys: unknown[] }
-    assert.equal(keys, [{ key: 'ownkkkkk' }])
+    assert.equal(await keys(), [{ key: '~eb/kkkk' }])
   }))
 
 test('a paced lane keeps sending without responses, and counts its own delay as latency', async () => {
@@ -203,7 +205,7 @@ test('--pid requires --url, and unreachable replicas are an error', async () => 
   assert.match(stderr, /--pid requires --url/)
   const unreachable = await runCli(['bench', '--url', 'http://127.0.0.1:1'])
   assert.is(unreachable.code, 4)
-  assert.match(unreachable.stderr, /^epaxos: failed to connect to/)
+  assert.match(unreachable.stderr, /^epaxos: .*cannot be reached/)
 })
 
 test.run()

@@ -4,7 +4,7 @@ import type { Connection, ConnectionResponse } from '../../client/connection.ts'
 import type { Consistency } from '../../consensus/codec/client-messages.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { readU32 } from '../../core/base/bytes.ts'
-import { deleteCommand, getCommand, ITEM_HEADER_BYTES, putCommand } from '../../store/encoding/commands.ts'
+import { getCommand, ITEM_HEADER_BYTES, putCommand } from '../../store/encoding/commands.ts'
 
 /** Size limit of a group, chosen so that a replica accepts many concurrent groups from one client. */
 const MAX_GROUP_BYTES = 1 << 20
@@ -73,6 +73,12 @@ export class Lane {
   countPending(): void {
     const now = performance.now()
     for (const { count, sentAt } of this.#open.values()) this.#options.latencies.add((now - sentAt) * 1000, count)
+  }
+
+  /** Stops sending commands, and resolves once each has its response, or has lost its connection. */
+  async drain(): Promise<void> {
+    this.#stopped = true
+    while (this.#open.size > 0) await pause(TICK_MS)
   }
 
   /** Closes the connection and stops sending commands. */
@@ -155,20 +161,21 @@ export class Latencies {
 export const KEYS = 1_000_000
 const HOT_KEY = 0xffff_ffff
 
-/** A key is its number in four bytes, little-endian, and then this byte. */
+/** A key is a prefix, its number in four bytes, little-endian, and then this byte. */
 const KEY_FILLER = 0x6b
 
-/** Yields groups that delete every key of this size that a load may have written. */
-export function* deletions(keySize: number): Iterable<Uint8Array> {
-  const key = Buffer.alloc(keySize, KEY_FILLER)
-  const count = Math.min(Math.floor(MAX_GROUP_BYTES / (keySize + 16)), 4096)
-  for (let first = 0; first <= KEYS; first += count) {
-    const commands = Array.from({ length: Math.min(count, KEYS + 1 - first) }, (_, at) => {
-      key.writeUInt32LE(first + at === KEYS ? HOT_KEY : first + at)
-      return deleteCommand(key)
-    })
-    yield encodeGroup(commands)
+/** Precedes the keys in a user's cluster. It is short, so that keys of the default 8 bytes have room for it. */
+export const KEY_PREFIX = '~eb/'
+
+/** Yields the keys with {@link KEY_PREFIX} that are marked in {@link LoadShape.written}, in batches. */
+export function* writtenKeys(keySize: number, written: Uint8Array): Iterable<Uint8Array[]> {
+  const keys: Uint8Array[] = []
+  for (let number = written.indexOf(1); number >= 0; number = written.indexOf(1, number + 1)) {
+    const key = Buffer.alloc(keySize, KEY_FILLER)
+    key.writeUInt32LE(number === KEYS ? HOT_KEY : number, key.write(KEY_PREFIX))
+    if (keys.push(key) === 4096) yield keys.splice(0)
   }
+  yield keys
 }
 
 /** Field offsets in an encoded group (groups.ts). */
@@ -189,6 +196,10 @@ interface LoadShape {
   readonly zipf?: number
   /** The number of keys over all lanes, {@link KEYS} by default. */
   readonly keys?: number
+  /** ASCII text at the start of each key; none by default. */
+  readonly prefix?: string
+  /** Receives a 1 at the number of each key that is put. The key of `conflicts` has the index {@link KEYS}. */
+  readonly written?: Uint8Array
 }
 
 /** Layout of the results of a group (results.ts). */
@@ -198,8 +209,8 @@ const RESULTS_COUNT_AT = 4
 const PUT_RESULT_BYTES = 6
 
 /**
- * Makes groups of puts, or of gets, without an object for each command: all have one layout, and only the first four
- * bytes of the keys differ.
+ * Makes groups of puts, or of gets, without an object for each command: all have one layout, and only the numbers in
+ * the keys differ.
  */
 export class CommandMaker {
   readonly #shape: LoadShape
@@ -211,8 +222,8 @@ export class CommandMaker {
   #headLength = 0
 
   constructor(shape: LoadShape) {
-    const { keySize, valueSize, lane, lanes, reads, zipf = 0, keys = KEYS } = shape
-    const key = new Uint8Array(keySize).fill(KEY_FILLER)
+    const { keySize, valueSize, lane, lanes, reads, zipf = 0, keys = KEYS, prefix = '' } = shape
+    const key = Buffer.alloc(keySize, KEY_FILLER).fill(prefix, 0, prefix.length)
     this.#shape = shape
     this.#command = reads ? getCommand(key) : putCommand(key, new Uint8Array(valueSize).fill(0x76))
     const own = () => ((Math.random() * Math.floor(keys / lanes)) | 0) * lanes + lane
@@ -241,9 +252,11 @@ export class CommandMaker {
     const view = new DataView(group.buffer, group.byteOffset)
     view.setUint32(SIZE_AT, length, true)
     view.setUint32(COUNT_AT, count, true)
-    for (let at = head.length + 4 + ITEM_HEADER_BYTES; at < length; at += bytesEach) {
-      const key = Math.random() < this.#shape.conflicts ? HOT_KEY : this.#draw()
+    const { conflicts, prefix = '', written } = this.#shape
+    for (let at = head.length + 4 + ITEM_HEADER_BYTES + prefix.length; at < length; at += bytesEach) {
+      const key = Math.random() < conflicts ? HOT_KEY : this.#draw()
       view.setUint32(at, key, true)
+      if (written !== undefined) written[Math.min(key, KEYS)] = 1
     }
     return group
   }

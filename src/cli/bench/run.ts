@@ -3,7 +3,8 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { Connection, type ConnectionResponse } from '../../client/connection.ts'
+import { Connection } from '../../client/connection.ts'
+import { connect } from '../../client/index.ts'
 import type { Status } from '../../consensus/node/base/requests.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { caFor, type Target } from '../base/http.ts'
@@ -15,11 +16,12 @@ import { stopSignal, untilAborted } from '../base/stop.ts'
 import { allReady, Children, childEnvironment, membersOf } from '../cluster/cluster.ts'
 import type { bench } from '../definitions/commands.ts'
 import { fetchStatus, journalOf } from '../diagnostics/status.ts'
-import { CommandMaker, deletions, KEYS, Lane, Latencies } from './load.ts'
+import { CommandMaker, KEY_PREFIX, KEYS, Lane, Latencies, writtenKeys } from './load.ts'
 
 /** A long timeout, because a deliberately overloaded replica is slow but not dead. */
 const SILENCE_MS = 10_000
 const STATUS_TIMEOUT_MS = 10_000
+const MIN_KEY_BYTES = KEY_PREFIX.length + 4
 
 /** Measures, prints the result, and resolves with the exit code. */
 export async function runBench(given: ParsedInput<typeof bench.flags>): Promise<number> {
@@ -27,18 +29,35 @@ export async function runBench(given: ParsedInput<typeof bench.flags>): Promise<
   const secret = readSecret(given)
   if (settings.pid.length > 0 && settings.url.length === 0) throw configurationError('--pid requires --url')
   if (settings.clean && settings.url.length === 0) throw configurationError('--clean requires --url')
-  const { tlsCa } = settings
+  const { tlsCa, keySize } = settings
+  if (settings.url.length > 0 && keySize < MIN_KEY_BYTES)
+    throw configurationError(`invalid --key-size: must be at least ${MIN_KEY_BYTES} with --url, got ${keySize}`)
   if (settings.url.length > 0) caFor(settings.url, tlsCa)
   const access = defined({ secret, ca: caFor([], tlsCa).ca })
   const stop = stopSignal()
   const subject = settings.url.length > 0 ? runningReplicas(settings) : await ownCluster(settings, stop)
   if (subject === null) return Exit.failed
+  const traffic: Traffic = { sources: [], written: new Uint8Array(KEYS + 1), stop }
   try {
-    if (settings.clean) return await clean(await open(subject.urls[0] as string, access), settings, stop)
-    const result = await Promise.race([measure(subject, settings, access), untilAborted(stop).then(() => null)])
-    if (result === null) return Exit.failed
-    printed(settings, result, resultText)
-    return result.commands > 0 && result.refused + result.unknown === 0 ? Exit.done : Exit.failed
+    if (settings.clean) {
+      await deleteKeys(settings, access, traffic.written.fill(1))
+      printed(settings, { keySize }, () => `Deleted ${keysText(keySize)}.`)
+      return Exit.done
+    }
+    try {
+      const stopped = untilAborted(stop).then(() => null)
+      const result = await Promise.race([measure(subject, settings, access, traffic), stopped])
+      if (result === null) return Exit.failed
+      printed(settings, result, resultText)
+      return result.commands > 0 && result.refused + result.unknown === 0 ? Exit.done : Exit.failed
+    } finally {
+      const deletes = settings.url.length > 0 && !settings.keepKeys && traffic.written.includes(1)
+      if (deletes && stop.aborted) printError(`deleting ${keysText(keySize)}; a second signal leaves them`)
+      // A write that is still in flight could be applied after the deletion of its key.
+      if (deletes) await Promise.all(traffic.sources.map(({ lane }) => lane.drain()))
+      for (const { lane } of traffic.sources) lane.stop()
+      if (deletes) await deleteKeys(settings, access, traffic.written)
+    }
   } catch (error) {
     if (!(error instanceof EpaxosError) || error.code === ErrorCode.configuration) throw error
     printError(error.message)
@@ -50,27 +69,25 @@ export async function runBench(given: ParsedInput<typeof bench.flags>): Promise<
 
 type Access = Pick<Target, 'secret' | 'ca'>
 
-function open(url: string, { secret, ca }: Access): Promise<Connection> {
-  return Connection.open(url, { silenceMs: SILENCE_MS, ...defined({ secret, tls: ca === undefined ? ca : { ca } }) })
+/** What a measurement has started and written, and what interrupts it. */
+type Traffic = Readonly<{ sources: Source[]; written: Uint8Array; stop: AbortSignal }>
+
+function connectOptions({ secret, ca }: Access) {
+  return { silenceMs: SILENCE_MS, ...defined({ secret, tls: ca === undefined ? ca : { ca } }) }
 }
 
 function keysText(keySize: number): string {
-  return `the ${KEYS + 1} keys of ${keySize} bytes that consist of a 32-bit number and then only the letter k`
+  return `the benchmark's keys of ${keySize} bytes that start with ${KEY_PREFIX}`
 }
 
-async function clean(connection: Connection, settings: Settings<typeof bench.flags>, stop: AbortSignal) {
+/** Deletes the written keys at any replica that responds. */
+async function deleteKeys({ url, keySize }: Settings<typeof bench.flags>, access: Access, written: Uint8Array) {
   try {
-    for (const group of deletions(settings.keySize)) {
-      const response = await new Promise<ConnectionResponse>((resolve) =>
-        connection.send(group, resolve, { consistency: 'log' }),
-      )
-      if (response.outcome !== 'done') printError(`failed to delete the keys: ${response.message}; run it again`)
-      if (response.outcome !== 'done' || stop.aborted) return Exit.failed
-    }
-    printed(settings, { keySize: settings.keySize }, ({ keySize }) => `Deleted ${keysText(keySize)}.`)
-    return Exit.done
-  } finally {
-    connection.close()
+    await using client = await connect(url, connectOptions(access))
+    for (const keys of writtenKeys(keySize, written)) await Promise.all(keys.map((key) => client.delete(key)))
+  } catch (error) {
+    const { code, message } = error as EpaxosError
+    throw new EpaxosError(code, `failed to delete ${keysText(keySize)}: ${message}; retry with --clean`)
   }
 }
 
@@ -83,29 +100,33 @@ interface Source {
   readonly latencies: Latencies
 }
 
-async function measure({ urls, pids }: Subject, settings: Settings<typeof bench.flags>, access: Access) {
+async function measure(
+  { urls, pids }: Subject,
+  settings: Settings<typeof bench.flags>,
+  access: Access,
+  traffic: Traffic,
+) {
   const { outstanding, rate, conflicts, zipf, keySize, valueSize, sessions, warmup, seconds, reads, readsBy } = settings
   const run = randomBytes(6).toString('hex')
   const load = rate > 0 ? rate : outstanding
   const reading = Math.round((load * reads) / 100)
   const loadOf = (reads: boolean) => (reads ? reading : load - reading)
-  const sources: Source[] = []
+  const { sources, written, stop } = traffic
+  const keys = { keySize, conflicts: conflicts / 100, zipf, prefix: settings.url.length > 0 ? KEY_PREFIX : '' }
   for (const [i, url] of urls.entries()) {
-    const connection = await open(url, access)
     // Runs beside different members must not share keys either.
     const [{ id, replicas }] = (await statuses([url], access)) as [Status]
     const own = { lane: replicas.findIndex((member) => member.id === id), lanes: replicas.length }
+    const connection = await Connection.open(url, connectOptions(access))
     for (const reads of [false, true].filter((reads) => loadOf(reads) > 0)) {
       const session = sessions && !reads ? `bench-${run}-${i}` : null
-      const maker = new CommandMaker({ keySize, valueSize, conflicts: conflicts / 100, zipf, ...own, reads })
+      const maker = new CommandMaker({ ...keys, ...own, valueSize, reads, ...(!reads && { written }) })
       const second = new Latencies()
       const lane = new Lane({ connection, maker, latencies: second, session, consistency: reads ? readsBy : 'log' })
       sources.push({ url, reads, lane, second, latencies: new Latencies() })
     }
   }
-  if (settings.url.length > 0 && reading < load) {
-    console.error(`note: this overwrites any of ${keysText(keySize)}. They stay, until you run it with --clean.`)
-  }
+  stop.throwIfAborted()
   const lanes = sources.map(({ lane }) => lane)
   for (const { lane, reads } of sources) {
     if (rate > 0) void lane.pace(loadOf(reads))
@@ -140,7 +161,6 @@ async function measure({ urls, pids }: Subject, settings: Settings<typeof bench.
   const cpu = cpuMicros(pids) - cpuBefore
   const { user, system } = process.cpuUsage(ownCpuBefore)
   const after = await statuses(urls, access)
-  for (const lane of lanes) lane.stop()
 
   const delta = (of: (status: Status) => number) => total(after, of) - total(before, of)
   const [fast, slow] = [delta(({ counts }) => counts.fast), delta(({ counts }) => counts.slow)]
