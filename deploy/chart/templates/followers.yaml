@@ -9,7 +9,8 @@
 {{- /* No selector of the members matches these labels. */}}
 {{- $labels := dict "app.kubernetes.io/name" "epaxos-follower" "app.kubernetes.io/instance" $name }}
 {{- $env := mergeOverwrite (include "epaxos.env" . | fromYaml) .Values.env }}
-{{- $env = omit $env "EPAXOS_DATA" "EPAXOS_LISTEN" "EPAXOS_RESTORE" "EPAXOS_SECRET" "EPAXOS_SECRET_FILE" }}
+{{- $env = omit $env "EPAXOS_DATA" "EPAXOS_LISTEN" "EPAXOS_SECRET" "EPAXOS_SECRET_FILE" }}
+{{- $env = omit $env "EPAXOS_RESTORE" "EPAXOS_TOKEN_FLOOR" }}
 {{- $_ := set $env "EPAXOS_FOLLOW" (join "," $urls) }}
 {{- if not .Values.tlsSecretName }}{{ $_ := set $env "EPAXOS_TLS" "false" }}{{ end }}
 {{- $pod := include "epaxos.pod" . | fromYaml }}

@@ -115,15 +115,16 @@ export function toggle(help: string, fallback = false): Flag<boolean> {
 export function list(placeholder: string, help: string, separator = /,/): Flag<readonly string[]> {
   const parse = (texts: readonly string[]) => {
     const values = texts.flatMap((value) => value.split(separator)).map((value) => value.trim())
-    if (values.includes('')) throw configurationError('has an empty element')
+    if (values.includes(''))
+      throw configurationError('has an empty element: look for an extra comma or an unset variable')
     return values
   }
   return { ...flag(placeholder, help, [], (value) => parse([value])), repeatable: true, parse }
 }
 
-/** A {@link list} of URLs. Only a comma before a scheme separates them, since a password may contain one. */
+/** A {@link list} of URLs. A password may contain a comma, so one separates only before a scheme or at the end. */
 export function urls(help: string, fallback: readonly string[] = []): Flag<readonly string[]> {
-  return { ...list('URL,…', help, /,(?=\s*\w+:\/\/)/), fallback }
+  return { ...list('URL,…', help, /,(?=[\s,]*(?:\w+:\/\/|$))/), fallback }
 }
 
 /** `requestTimeoutMs` → `request-timeout-ms`. */

@@ -25,6 +25,9 @@ export async function runRestore({
   if (file === STANDARD_INPUT && fromSurvivor !== undefined)
     throw configurationError('--from-survivor creates FILE, and reports on standard output: name a file instead of -')
   if (skip.length > 0 && fromSurvivor === undefined) throw configurationError('--skip requires --from-survivor')
+  // EPAXOS_TOKEN_FLOOR may be meant for the replica that restores the new backup.
+  if (data === undefined && origins.get('tokenFloor')?.level === 0)
+    throw configurationError('--token-floor requires --data: pass it when you restore the backup')
   if (data !== undefined && replicas === undefined) throw configurationError('--replicas is missing')
   if (data !== undefined && id === undefined) throw configurationError('--id is missing')
   if (id !== undefined && replicas !== undefined && id >= replicas) {

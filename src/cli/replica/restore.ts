@@ -36,6 +36,21 @@ export async function restoreAtBootstrap(
   logger.info({ file, takenAt: about.takenAt, digest, tokenFloor, skippedKeys: machine.skippedKeys }, 'backup restored')
 }
 
+/**
+ * Only a restore applies `--token-floor`. Call this once the journal is replayed: it rejects with code `configuration`
+ * if the state has a lower floor. A replica without state gets the floor from its cluster.
+ */
+export async function checkTokenFloor(wanted: number, { machine, cluster = 'local', data }: ReplicaOptions) {
+  const store = machine as KeyValueStore
+  const current = store.tokenFloor(cluster)
+  if (current === null || wanted <= current) return
+  if (store.liveBytes === 0 && (await readIdentity(data as string))?.origin === undefined) return
+  const remedy = `start without it, and run \`epaxos raise-tokens ${wanted}\``
+  throw configurationError(
+    `invalid --token-floor: must not exceed the current floor (${current}), got ${wanted}; ${remedy}`,
+  )
+}
+
 /** A member that joined later has no origin, so it is refused too: its cluster may come from any backup. */
 async function assertRestoredFrom(file: string, data: string): Promise<void> {
   const backup = await BackupFile.open(file)

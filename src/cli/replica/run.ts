@@ -22,7 +22,7 @@ import { configurationError, defined, type ParsedInput, readSecret, secretPath, 
 import { endBy, Shutdown, STOP_GRACE_MS } from '../base/stop.ts'
 import type { replica as description } from '../definitions/commands.ts'
 import { openLog } from './log.ts'
-import { restoreAtBootstrap } from './restore.ts'
+import { checkTokenFloor, restoreAtBootstrap } from './restore.ts'
 import { boundGarbage, tuneV8 } from './v8.ts'
 import { WARM_UP_DESCRIPTORS, warmUp } from './warm-up.ts'
 
@@ -44,6 +44,10 @@ export async function runReplica(given: ParsedInput<typeof description.flags>): 
     const spare = clientConnections(descriptorLimit(), options.peers?.length ?? MAX_REPLICAS)
     const shares = shareDescriptors(spare, options.follow ? 0 : given.settings.warmUpMs, logger)
     const { restore, tokenFloor } = given.settings
+    if (restore === undefined && tokenFloor !== undefined) {
+      const remedy = 'to raise the floor of a running cluster, use `epaxos raise-tokens`'
+      throw configurationError(`${given.origins.get('tokenFloor')?.written} requires --restore; ${remedy}`)
+    }
     if (restore !== undefined && !(await shutdown.after(restoreAtBootstrap(restore, options, logger, tokenFloor))))
       return ReplicaExit.stopped
     const replica = await Replica.create(options)
@@ -102,7 +106,7 @@ async function serve(
   options: ReplicaOptions & Shares & { readonly logger: Logger },
   shutdown: Shutdown,
 ): Promise<number> {
-  const { client, redis, allowedOrigins, openPaths, drainTimeoutMs } = given.settings
+  const { client, redis, allowedOrigins, openPaths, drainTimeoutMs, tokenFloor } = given.settings
   const { redisMasterName: masterName, redisSingleMaster: singleMaster } = given.settings
   const { logger, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
@@ -129,6 +133,7 @@ async function serve(
       servers.push(redisServer)
     }
     if (await shutdown.after(replica.start())) {
+      if (tokenFloor !== undefined) await checkTokenFloor(tokenFloor, options)
       const at = { client: requestsOf(replica).clientUrl, ...(redis !== undefined && { redis }) }
       logger.info({ id: replica.id, ...at, maxConnections }, 'started')
       if (warmUpMs > 0) {
@@ -183,12 +188,20 @@ async function optionsOf(
   const address = parseAddress(client)
   if (address.port === 0) throw configurationError('invalid --client: the port must not be 0')
   for (const origin of settings.allowedOrigins) checkOrigin(origin)
+  if (/[\s\p{Cc}]/u.test(settings.redisMasterName)) {
+    const got = JSON.stringify(settings.redisMasterName)
+    throw configurationError(`${given.origins.get('redisMasterName')?.written} must be one word, got ${got}`)
+  }
   // The ports check this too, but only after a data directory has been created with the cluster's name.
   ShardMap.parse(cluster, settings.redisShards)
   const path = secretPath(given)
-  const secret = path === undefined ? readSecret(given) : await SecretFile.open(path)
-  const { followerSecretFile, tlsCert, tlsKey, tlsCa } = settings
-  const followerSecret = followerSecretFile === undefined ? undefined : await SecretFile.open(followerSecretFile)
+  const openSecrets = (file: string, name: keyof typeof settings) =>
+    SecretFile.open(file).catch(({ message }: Error) => {
+      throw configurationError(`${given.origins.get(name)?.written}: ${message}`)
+    })
+  const secret = path === undefined ? readSecret(given) : await openSecrets(path, 'secretFile')
+  const { followerSecretFile: followerPath, tlsCert, tlsKey, tlsCa } = settings
+  const followerSecret = followerPath === undefined ? undefined : await openSecrets(followerPath, 'followerSecretFile')
   const hasOnlyCa = isFollower && tlsCert === undefined && tlsKey === undefined
   const tls = hasOnlyCa ? undefined : tlsOf(settings)
   if (tls !== undefined && !settings.tls) throw configurationError('--no-tls and --tls-cert are mutually exclusive')

@@ -192,6 +192,9 @@ interface FileRange {
   readonly size: number
 }
 
+/** The first bytes of compressed files, in hexadecimal. */
+const COMPRESSED = { gzip: '1f8b', zstd: '28b52ffd', xz: 'fd377a585a00', bzip2: '425a68', zip: '504b0304' }
+
 /** Reads frames in order. */
 class Scan {
   readonly size: number
@@ -240,6 +243,9 @@ class Scan {
       return
     }
     if (isOtherLayout(magic)) throw wrongFormat(this.#path, 'unsupported backup layout')
+    const start = Buffer.from(magic).toString('hex')
+    const [format] = Object.entries(COMPRESSED).find(([, signature]) => start.startsWith(signature)) ?? []
+    if (format !== undefined) throw notBackup(this.#path, `is compressed with ${format}: decompress it first`)
     throw notBackup(this.#path, magic.length === 0 ? 'is empty' : 'has an unknown file format')
   }
 

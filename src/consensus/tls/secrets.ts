@@ -109,9 +109,10 @@ export class SecretFile {
   }
 }
 
-/** Splits the text of a secret file into at least one line. */
+/** Splits the text of a secret file into at least one line, without the blank lines at its end. */
 export function secretLines(text: string): string[] {
-  return text.replace(/\r?\n$/, '').split(/\r?\n/)
+  const lines = text.split(/\r?\n/)
+  return lines.slice(0, Math.max(1, lines.findLastIndex((line) => line.trim() !== '') + 1))
 }
 
 /** Returns why the lines are those of another kind of file, in which some are public; null if they may be secrets. */

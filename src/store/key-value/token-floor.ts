@@ -44,6 +44,13 @@ export function raiseTokenFloor(keyspace: Keyspace, given: number | undefined, n
   return floor
 }
 
+/** The lower of the floors of locks and of elections; 0 for none. */
+export function tokenFloorOf(keyspace: Keyspace): number {
+  const reserved = keyspace.reserved as Keyspace
+  const floors = RESERVED_PREFIXES.map((key) => counterOf(reserved, reserved.find(fromLatin1(key), 0, key.length)) || 0)
+  return Math.min(...floors)
+}
+
 /**
  * All clusters that are restored from one backup have the same floor. So if the floor is as high as a restore sets it,
  * a lock that has no token above it starts from the time at which it is taken.

@@ -164,6 +164,41 @@ test('spaces and a CR around an address, a URL or an element of a list are ignor
   })
 })
 
+test('blank lines at the end of a secret file are no secrets', () =>
+  withFolder(async (cwd) => {
+    writeFileSync(join(cwd, 'secret'), `${SECRET}\r\nthe-next-secret\r\n\r\n \t\n\n`)
+    const { port, cli } = await replica(['--data', 'd', '--secret-file', 'secret'], { cwd })
+    assert.not.ok(cli.ended, cli.stderr)
+    await succeeds(runCli(['status', '--url', `http://127.0.0.1:${port}`, '--secret-file', 'secret'], { cwd }))
+  }))
+
+test('a missing secret file is reported with its flag or variable', () =>
+  withFolder(async (cwd) => {
+    for (const [args, env, message] of [
+      [['--secret-file', 'sesame7'], {}, /--secret-file: .*no such file/],
+      [['--follower-secret-file', 'sesame7'], {}, /--follower-secret-file: .*no such file/],
+      [[], { EPAXOS_SECRET_FILE: 'sesame7' }, /EPAXOS_SECRET_FILE: .*no such file/],
+    ] as const) {
+      await refused((await replica(['--data', 'd', ...args], { cwd, env })).cli.exited(), message)
+    }
+  }))
+
+test('a master name is one word, also without a Redis port', () =>
+  withFolder(async (cwd) => {
+    for (const name of ['a\nb', 'jobs\r', 'a\u0085b', 'a b']) {
+      writeFileSync(join(cwd, 'config'), JSON.stringify({ redisMasterName: name }))
+      const { ended } = await replica(['--data', 'd', '--config', 'config'], { cwd })
+      await refused(ended(), /redisMasterName\\" in config must be one word/)
+    }
+  }))
+
+test('an extra comma in a list of URLs is named as the cause', async () => {
+  const url = replicas.url(0)
+  for (const EPAXOS_URL of [`${url},`, `${url},${url}, `, `${url},,${url}`, `,${url}`]) {
+    await refused(runCli(['status'], { env: { EPAXOS_URL } }), /EPAXOS_URL has an empty element: .*extra comma/)
+  }
+})
+
 test('an IPv6 address without brackets is named as the cause', async () => {
   const lines = ['members add ::1:7100', 'status --url http://::1:7001', 'import redis://:sesame7@::1:6379 --check']
   await withFolder(async (cwd) => {

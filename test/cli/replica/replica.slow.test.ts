@@ -148,7 +148,7 @@ test('refuses invalid settings with 2, and leaves no data directory', () =>
       [with_(args, '--cluster', 'a/b'), /invalid cluster name/],
       [
         with_(args, '--secret-file', join(folder, 'absent')),
-        /invalid secret file: ENOENT: no such file \(its path is not shown/,
+        /--secret-file: invalid secret file: ENOENT: no such file \(its path is not shown/,
       ],
       [[...args, '--advertise', 'db-0:7001'], /invalid advertise URL: must be a URL such as/],
       [[...args, '--advertise', 'http://0.0.0.0:7001'], /the host must not be a wildcard address/],

@@ -1,5 +1,6 @@
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { gzipSync, zstdCompressSync } from 'node:zlib'
 import * as assert from 'uvu/assert'
 import { Cli, PROGRAM, runCli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
@@ -38,6 +39,15 @@ test('a replica that may bootstrap restores a backup from standard output, and r
       assert.is((await replica.exited()).code, 3)
     }
 
+    const assertUsage = async (why: RegExp, ...flags: string[]) => {
+      const replica = new Cli(['replica', ...member, ...flags], options)
+      await until(() => replica.ended || replica.stderr.includes('"started"'), 'the replica to exit or start')
+      assert.match(replica.stderr, why)
+      assert.is((await replica.exited()).code, 2)
+    }
+    const higher = ['--token-floor', '50000']
+
+    await assertUsage(/--token-floor requires --restore/, ...higher)
     const first = new Cli(['replica', ...member], options)
     await allReadyAt([url])
     await put('saved')
@@ -48,6 +58,8 @@ test('a replica that may bootstrap restores a backup from standard output, and r
     await first.kill()
     const survivor = await runCli(['restore', 'last', '--from-survivor', 'data'], options)
     assert.is(survivor.code, 0, `EPAXOS_DATA must not count as --data: ${survivor.stderr}`)
+    const unused = await runCli(['restore', 'other', '--from-survivor', 'data', ...higher], options)
+    assert.equal([unused.code, /--token-floor requires --data/.test(unused.stderr)], [2, true])
     await assertRefused('whole', 'foreign_directory')
 
     loseDisk()
@@ -55,11 +67,21 @@ test('a replica that may bootstrap restores a backup from standard output, and r
     const truncated = await runCli(['replica', ...member, '--restore', 'truncated'], options)
     assert.equal([truncated.code, /is truncated/.test(truncated.stderr)], [4, true])
 
+    writeFileSync(join(cwd, 'saved.gz'), gzipSync(readFileSync(join(cwd, 'whole'))))
+    writeFileSync(join(cwd, 'saved.zst'), zstdCompressSync(readFileSync(join(cwd, 'whole'))))
+    for (const [line, format] of [
+      ['restore saved.gz --id 0 --replicas 1', 'gzip'],
+      [`replica ${member.join(' ')} --restore saved.gz`, 'gzip'],
+      ['inspect saved.zst', 'zstd'],
+    ] as const) {
+      assert.match((await runCli(line.split(' '), options)).stderr, `is compressed with ${format}: decompress it`)
+    }
+
     for (const flags of [
       ['--join', peer],
       [...member, '--no-bootstrap'],
     ]) {
-      const replica = new Cli(['replica', ...flags, '--restore', 'whole'], options)
+      const replica = new Cli(['replica', ...flags, '--restore', 'whole', ...higher], options)
       await until(() => /ignoring --restore.*waiting to be added/s.test(replica.stderr), 'the replica to wait')
       await replica.kill()
     }
@@ -73,6 +95,17 @@ test('a replica that may bootstrap restores a backup from standard output, and r
     assert.is(await valueWith('last', ...floor), 'saved', 'a restore that was interrupted at its last step starts over')
     assert.is(await valueWith('last'), 'later', 'a restart needs no floor')
     assert.is(tokenFloor, '500')
+    await assertUsage(/current floor \(500\).*raise-tokens 50000/, '--restore', 'last', ...higher)
+    await assertUsage(/current floor \(500\)/, '--restore', 'last', '--no-bootstrap', ...higher)
+    const raising = new Cli(['replica', ...member, '--restore', 'last', ...floor], options)
+    await allReadyAt([url])
+    assert.is((await runCli(['raise-tokens', '50000'], options)).code, 0)
+    await raising.kill('SIGTERM')
+    for (const flags of [higher, floor]) assert.is(await valueWith('last', ...flags), 'later', 'the floor is reached')
+    assert.is(tokenFloor, '50000')
+    loseDisk()
+    await valueWith('last', '--token-floor', '0')
+    await assertUsage(/current floor \(0\)/, '--restore', 'last', ...higher)
     loseDisk()
     mkdirSync(join(cwd, 'data'))
     writeFileSync(join(cwd, 'data/.unfinished-restoring-0123456789ab'), '')

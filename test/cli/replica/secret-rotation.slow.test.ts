@@ -63,8 +63,8 @@ test('members that are one step apart link, all ports follow the file, and an in
       assert.match(await status(), `secrets of all members: ${next}\n`)
       for (const [contents, why] of [
         ['', 'line 1: the secret is empty'],
-        [`${OLD}\n\n`, 'line 2: the secret is empty'],
         [`${OLD}\nshort`, 'at least 8 bytes long'],
+        [`\n${OLD}\n`, 'line 1: the secret is empty'],
         [`# a long comment\n${OLD}`, 'cannot have comments'],
         [Buffer.alloc(9, 0xff), 'not UTF-8'],
       ] as const) {
