@@ -184,11 +184,12 @@ requiring(test, 'helm')('followers get neither the secret nor the key of the mem
   const followers = 'replicas=2,followers.replicas=4,followers.secretName=f'
   throws(() => helm('template', 'replicas=2,followers.replicas=4'), /followers.secretName is missing/)
   throws(() => helm('template', followers), /followers.tlsSecretName is missing/)
-  const text = helm('template', `${followers},followers.tlsSecretName=ft`)
+  const floor = ['--set-string', 'env.EPAXOS_TOKEN_FLOOR=500']
+  const text = helm('template', `${followers},followers.tlsSecretName=ft`, ...floor)
   const [follower, member] = [JSON.stringify(templateOf(text, 'Deployment')), JSON.stringify(templateOf(text))]
   assert.equal(follower.match(/"secretName":"\w+"/g), ['"secretName":"f"', '"secretName":"ft"'])
   assert.match(follower, /"EPAXOS_FOLLOW","value":"https:[^,]+-0\.[^,]+:7000,https:[^,]+-1\.[^,]+:7000"/)
-  assert.not.match(follower, /EPAXOS_SECRET|EPAXOS_DATA|name":"epaxos"/)
+  assert.not.match(follower, /EPAXOS_SECRET|EPAXOS_DATA|EPAXOS_TOKEN_FLOOR|name":"epaxos"/)
   for (const pod of [follower, member]) assert.match(pod, 'EPAXOS_FOLLOWER_SECRET_FILE')
 })
 
