@@ -51,12 +51,15 @@ const AHEAD_FILL = 0.9
 const WAIT_MS = 3500
 const STAGGER_MS = 1000
 
-function timesTable({ times, expired }: Keyspace): Table {
-  const latestUs = () => Math.max(times.latestUs, times.localUs, expired.latestUs)
+/** Its command also lowers the stamps of TTLs. Their state is in the snapshot of the keys, because backups need it. */
+function timesTable({ times, expired, stamps }: Keyspace): Table & Pick<Bookkeeping, 'isAhead'> {
+  const latestUs = ({ pastMs, latestMs } = stamps.state) =>
+    Math.max(times.latestUs, times.localUs, expired.latestUs, 1000 * pastMs, 1000 * latestMs)
   const isAhead = (agreedMs: number | null): agreedMs is number =>
     agreedMs !== null && latestUs() > 1000 * (agreedMs + MAX_AHEAD_MS)
   return {
     key: TIMES_KEY,
+    isAhead: (agreedMs) => stamps.isTracked && isAhead(agreedMs),
     // Lowering an expiry time does not commute with storing one, which any write may do.
     isWide: ([, maxUs]) => maxUs !== undefined,
     isIn: (format) => format.ordersTimes,
@@ -66,12 +69,16 @@ function timesTable({ times, expired }: Keyspace): Table {
     },
     mark(time) {
       const agreedMs = time()
-      return isAhead(agreedMs) ? [expired.latestUs, 1000 * agreedMs] : [expired.latestUs]
+      if (!isAhead(agreedMs)) return [expired.latestUs]
+      const { era, latestMs } = stamps.state
+      const step = stamps.isTracked ? [era, Number(latestMs > agreedMs + MAX_AHEAD_MS)] : []
+      return [expired.latestUs, 1000 * agreedMs, ...step]
     },
-    trim([expiredUs = 0, maxUs]) {
+    trim([expiredUs = 0, maxUs, era, isFirst]) {
       if (maxUs === undefined) expired.forget(expiredUs)
       else expired.fold(maxUs)
       times.fold(maxUs)
+      if (maxUs !== undefined) stamps.lower(era, isFirst === 1, maxUs / 1000)
     },
     snapshot: () => (times.latestUs + expired.latestUs === 0 ? null : joined(times.snapshot(), expired.snapshot())),
     beginRestore(source) {
@@ -95,6 +102,7 @@ export class StoreBookkeeping implements Bookkeeping {
   position = 0
   /** Its epoch, and what it has executed there; null until it is a member. `apply` must not use it. */
   progress: { readonly epoch: number; readonly executed: ExecutedView } | null = null
+  readonly isAhead: Bookkeeping['isAhead']
   readonly #keyspace: Keyspace
   readonly #tokens: UnusedTokens
   /** By the code of their commands, which `checkCommand` does not know, so that no client can send one. */
@@ -105,7 +113,9 @@ export class StoreBookkeeping implements Bookkeeping {
     this.#keyspace = keyspace
     this.#tokens = new UnusedTokens(keyspace)
     this.#tables.set(Code.forgetWrites, this.#writesTable(keyspace.recent))
-    this.#tables.set(Code.foldTimes, timesTable(keyspace))
+    const times = timesTable(keyspace)
+    this.#tables.set(Code.foldTimes, times)
+    this.isAhead = times.isAhead
   }
 
   #writesTable(recent: RecentWrites): Table {

@@ -101,6 +101,10 @@ export class Collection {
     return TYPES[this.#type] as TypeName
   }
 
+  get stamps(): Keyspace['stamps'] {
+    return this.#keyspace.stamps
+  }
+
   /** The first tree, which has all elements. */
   get elements(): Tree {
     this.#elements ??= this.#open(0)

@@ -29,7 +29,7 @@ export function fieldExpiry(hash: Collection, key: Uint8Array): number {
   return value === null ? 0 : timeAt(value)
 }
 
-/** The latest time of the commands that gave a field its TTL; 0 if it has none. */
+/** The latest time of the commands that gave a field its TTL, as `TtlStamps` encodes it; 0 if it has none. */
 export function stampOf(hash: Collection, key: Uint8Array): number {
   const value = hash.tree(1).get(key)
   return value === null ? 0 : timeAt(value, TIME_BYTES)
@@ -52,7 +52,7 @@ export function setFieldExpiry(hash: Collection, key: Uint8Array, expiresAt: num
   else if (expiresAt === 0) return
   if (expiresAt === 0) byField.delete(key)
   else {
-    byField.put(key, entryOf(key, afterTime(expiresAt, timeBytes(Math.max(sentMs, stampOf(hash, key))))))
+    byField.put(key, entryOf(key, afterTime(expiresAt, timeBytes(hash.stamps.renew(stampOf(hash, key), sentMs)))))
     const timed = afterTime(expiresAt, key)
     byTime.put(timed, entryOf(timed, NOTHING))
   }

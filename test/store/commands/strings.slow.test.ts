@@ -155,12 +155,17 @@ test('a snapshot holds the expiry times at its start; the same state has the sam
 const BYTES = `02000000386481cc19600ce2${'03000000050000006b657976616c7565'}${'05000000010000006f7468657278'}`
 
 test('a store without TTLs has the same hash and bytes as before TTLs existed', () => {
-  const machine = new KeyValueMachine()
-  run(machine, putCommand('key', 'value'))
-  run(machine, setCommand('other', 'x', { ttl: { inMs: 5 } }))
-  run(machine, expireCommand('other', 'persist'))
-  assert.is(machine.stateHash(), 'e20c6019cc816438')
-  assert.is(Buffer.concat([...machine.snapshot()]).toString('hex'), BYTES)
+  // From format 18 on, the state of the stamps follows: a marker, the era, and two times.
+  const stamps = `fcffffff${'00'.repeat(16)}e803000000000000`
+  for (const format of [17, 18]) {
+    const machine = new KeyValueMachine()
+    machine.versioning.useVersion({ format, machine: 0 })
+    run(machine, putCommand('key', 'value'))
+    run(machine, setCommand('other', 'x', { ttl: { inMs: 5 } }))
+    run(machine, expireCommand('other', 'persist'))
+    assert.is(machine.stateHash(), 'e20c6019cc816438')
+    assert.is(Buffer.concat([...machine.snapshot()]).toString('hex'), format < 18 ? BYTES : BYTES + stamps)
+  }
 })
 
 test('a delayed command never shortens the TTL that later commands set, whichever commands they are', () => {

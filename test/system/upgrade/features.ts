@@ -28,6 +28,7 @@ interface Feature {
 }
 
 const MIB = 1 << 20
+const DAY_MS = '86400000'
 const LONG_KEY = { since: 14, before: /^-ERR .*\b1024\b/, after: /^OK$/ }
 const LONG_STRING = { since: 14, before: /^-ERR string exceeds maximum allowed size \(1048576 bytes\)/ }
 const SCORED = [...'abcdefgh'].flatMap((member, rank) => [`${rank}`, member])
@@ -119,6 +120,15 @@ function featuresOf(id: string): Feature[] {
       scripts: 2,
       before: /^(\d+,(0|\d+000)(,|$)){2}$/,
       after: /^(\d+,\d+),(?!\1$)\d+,\d+$/,
+    },
+    // These two only leave their time in the snapshots, which the previous release could not read.
+    { since: 18, setUp: ['set', 'renewed', id], command: ['pexpire', 'renewed', DAY_MS], before: /^1$/, after: /^1$/ },
+    {
+      since: 18,
+      command: ['hsetex', key('fields'), 'px', DAY_MS, 'fields', '1', 'f', id],
+      before: /^1$/,
+      after: /^1$/,
+      effect: [['hget', key('fields'), 'f'], id],
     },
     { since: NEXT_FORMAT, command: ['attach', key('new'), 'a'], before: /^-ERR unknown .*command/i, after: /^1$/ },
   ]

@@ -289,6 +289,23 @@ function* roundedNumbers(): Iterable<Uint8Array> {
   }
 }
 
+/** TTLs are renewed around the two commands that lower their stamps, also where the eras wrap around. */
+function* loweredStamps(): Iterable<Uint8Array> {
+  const fold = (era: number, isFirst: number) => {
+    const mark = BigUint64Array.from([0, 1000, era, isFirst], BigInt)
+    return commands.item(commands.Code.foldTimes, commands.TIMES_KEY, new Uint8Array(mark.buffer))
+  }
+  const renewals = [
+    ...direct(['set', 'k', 'v', 'px', 100_000]),
+    ...direct(['hsetex', 'h', 'px', 100_000, 'fields', 1, 'f', 'v']),
+    commands.putCommand('locks/a/holder', 'v', 100_000),
+  ]
+  for (let era = 0; era <= 511; era++) {
+    yield fold(era, 1)
+    if (era < 2 || era > 509) yield* [...renewals, fold((era % 511) + 1, 0), ...renewals]
+  }
+}
+
 function inEachWay(name: string, calls: () => Iterable<Words>) {
   return Object.fromEntries(
     Object.entries(WAYS).map(([way, encode]) => [`${name}, ${way}`, () => [...calls()].flatMap(encode)]),
@@ -312,4 +329,5 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   'long strings, in opcodes and JSON commands': longStringsOfOpcodes,
   'rounded numbers in JSON commands': roundedNumbers,
   'tokens above a high floor': tokensAboveFloors,
+  'lowered stamps': loweredStamps,
 }

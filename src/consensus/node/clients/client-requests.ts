@@ -175,7 +175,7 @@ export class ClientRequests {
     // A stale read usually responds before this call returns.
     if (consistency === 'stale' && !isWatching && !isQuery) return serving.staleReads.submit(group, counted, requester)
     const nowMs = this.#clock.now()
-    const isSteady = nowMs <= serving.time.knownUntilMs
+    const isSteady = nowMs <= serving.time.knownUntilMs && nowMs <= serving.timeHold.checkedUntilMs
     if (typeof requester.stream === 'object') this.#streams.carries(requester.stream.chain, group.length)
     try {
       if (isWatching) serving.watches.submit(group, counted)

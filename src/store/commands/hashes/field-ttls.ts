@@ -59,12 +59,12 @@ export const FIELD_TTLS: Declarations = {
     spec: [-5, reads(1), 'readonly fast'],
     help: ['key FIELDS numfields field [field …]', 'Returns field TTLs in seconds.'],
     run: (context) =>
-      writeCodes(context, (expiresAt, stampMs) => Math.ceil(remainingMs(context, expiresAt, stampMs) / 1000)),
+      writeCodes(context, (expiresAt, stamp) => Math.ceil(remainingMs(context, expiresAt, stamp) / 1000)),
   },
   hpttl: {
     spec: [-5, reads(1), 'readonly fast'],
     help: ['key FIELDS numfields field [field …]', 'Returns field TTLs in ms.'],
-    run: (context) => writeCodes(context, (expiresAt, stampMs) => remainingMs(context, expiresAt, stampMs)),
+    run: (context) => writeCodes(context, (expiresAt, stamp) => remainingMs(context, expiresAt, stamp)),
   },
   hexpiretime: {
     spec: [-5, reads(1), 'readonly fast'],
@@ -168,14 +168,14 @@ function searchLive(hash: Collection, n: number): number {
  * counts from the latest command that gave the field a TTL, so a delayed command does not undo a later renewal.
  */
 export function expiryOf(context: CommandContext, hash: Collection, key: Uint8Array, { ms, isTime }: FieldTtl): number {
-  const nowMs = isTime ? context.nowMs : Math.max(context.nowMs, stampOf(hash, key))
+  const nowMs = isTime ? context.nowMs : Math.max(context.nowMs, hash.stamps.timeOf(stampOf(hash, key)))
   const expiresAt = isTime ? ms : nowMs + ms
   // The field must not count as one of those that have expired already.
   return expiresAt > nowMs ? Math.max(expiresAt, expiredUntil(hash) + 1) : PASSED
 }
 
-function remainingMs(context: CommandContext, expiresAt: number, stampMs: number): number {
-  return Math.max(0, expiresAt - Math.max(context.nowMs, stampMs))
+function remainingMs(context: CommandContext, expiresAt: number, stamp: number): number {
+  return Math.max(0, expiresAt - Math.max(context.nowMs, context.keyspace.stamps.timeOf(stamp)))
 }
 
 /** Parses `FIELDS numfields field…`, which starts at an argument and ends the command. */
@@ -296,7 +296,7 @@ function each(
   if (highest > 0) hash?.save(highest === Code.deleted ? 'hdel' : undefined)
 }
 
-function writeCodes(context: CommandContext, shown: (expiresAt: number, stampMs: number) => number): void {
+function writeCodes(context: CommandContext, shown: (expiresAt: number, stamp: number) => number): void {
   const hash = context.find(context.keys[0], 'hash')
   const fields = fieldsOf(context, 0)
   context.out.array(fields.length)

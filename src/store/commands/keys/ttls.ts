@@ -128,10 +128,10 @@ const NO_EXPIRY = -1
 
 function replyWithExpiry(context: CommandContext, unit: TtlUnit): void {
   const { entry } = findKey(context)
-  const { records } = context.keyspace
+  const { records, stamps } = context.keyspace
   const expiresAt = records.expiresAt(entry)
   if (expiresAt === 0) return context.out.integer(entry < 0 ? NO_KEY : NO_EXPIRY)
   // An expired key exists until its deletion has executed.
-  const sinceMs = unit.kind === TtlKind.at ? 0 : Math.max(context.nowMs, records.stamp(entry))
+  const sinceMs = unit.kind === TtlKind.at ? 0 : Math.max(context.nowMs, stamps.timeOf(records.stamp(entry)))
   context.out.integer(Math.floor((Math.max(expiresAt - sinceMs, 0) + unit.ms / 2) / unit.ms))
 }

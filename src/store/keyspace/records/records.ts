@@ -126,8 +126,8 @@ export class Records implements BlockOwner {
   }
 
   /**
-   * The latest time of the commands that set the record's TTL, in ms since 1970. The TTL of a delayed command counts
-   * from this time. Returns 0 for a record without a TTL or without a stamp, and for -1.
+   * The latest time of the commands that set the record's TTL, as `TtlStamps` encodes it. The TTL of a delayed command
+   * counts from this time. Returns 0 for a record without a TTL or without a stamp, and for -1.
    */
   stamp(record: number): number {
     if (record < 0 || this.#slab.word(record, VALUE) >= 0) return 0

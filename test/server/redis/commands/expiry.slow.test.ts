@@ -302,8 +302,8 @@ test('after the clocks were set back, an earlier expiry expires no new key', () 
     await sleep(100)
     const beforeMs = nowAt(sites[0])
     for (const { process } of sites) process.wallOffMs -= 5000
-    // The fold would discard that expiry a moment later.
-    for (const { machine } of sites) machine.bookkeeping.upkeep = () => null
+    // The fold would discard that expiry a moment later, and from format 18 on the requests would wait for it.
+    for (const { machine } of sites) Object.assign(machine.bookkeeping, { upkeep: () => null, isAhead: () => false })
     await sleep(3500)
     assert.ok(nowAt(sites[0]) < beforeMs - 1000)
     await redis.call('SET', 'k:b', 1, 'PX', 500)

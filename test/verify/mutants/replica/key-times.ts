@@ -2,11 +2,14 @@ import type { Mutant } from '../mutant.ts'
 
 const TIMES = 'store/keyspace/key-times.ts'
 const BOOKKEEPING = 'store/key-value/bookkeeping.ts'
+const STAMPS = 'store/keyspace/ttl-stamps.ts'
+const HOLD = 'consensus/node/clients/time/time-hold.ts'
 const CHECK = 'consensus/execution/expiry-check.ts'
 const EXPIRIES = 'consensus/node/clients/time/expiries.ts'
 
 const TIME_TEST = 'server/redis/commands/time-order.slow.test.ts'
 const EXPIRY_TEST = 'server/redis/commands/expiry.slow.test.ts'
+const STAMP_TEST = 'server/redis/commands/clocks-set-back.slow.test.ts'
 const ORDER_TEST = 'consensus/execution/expiry-check.test.ts'
 
 function mutant(name: string, file: string, from: string, to: string, test = TIME_TEST): Mutant {
@@ -31,6 +34,9 @@ export const KEY_TIMES: readonly Mutant[] = [
   mutant('a resend can fail its check', EXPIRIES, '= isBlind || ', '= ', EXPIRY_TEST),
   mutant('a distant read is resent', EXPIRIES, 'farthestMs > FAR_MS &&', 'farthestMs < 0 &&', EXPIRY_TEST),
   mutant('a fold keeps the expiries that are ahead', BOOKKEEPING, 'expired.fold(maxUs)', 'expired.fold()', EXPIRY_TEST),
+  mutant('a late command lowers new stamps', STAMPS, 'seen !== era || ', '', STAMP_TEST),
+  mutant('a stamp falls below a renewal', STAMPS, 'Math.max(nowMs, latestMs)', 'nowMs', STAMP_TEST),
+  mutant('no request waits for the stamps', HOLD, 'return this.#asksForTime(group)', 'return false', STAMP_TEST),
   mutant(
     'a fold does not commute with an expiry',
     TIMES,

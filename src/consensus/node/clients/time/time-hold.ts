@@ -12,6 +12,9 @@ export const MAX_HOLD_MS = 1000
 /** Requests that ask for the time are held or refused for this long after the first one that finds it unknown. */
 export const REFUSAL_MS = 5000
 
+/** Requests compare the state with the agreed time this often. A step of the clocks leaves it unknown for longer. */
+const CHECK_MS = 100
+
 /** The memory overhead of a held request, in addition to its bytes. */
 const REQUEST_BYTES = 256
 
@@ -41,11 +44,14 @@ interface HeldRequest {
  * known.
  *
  * A request for a key that seems to have expired waits too, because only the agreed time can expire the key. It is not
- * refused: when the wait is over, it finds the key.
+ * refused: when the wait is over, it finds the key. Requests that ask for the time also wait, and are then refused,
+ * while the times in the state are ahead of clocks that were set back.
  */
 export class TimeHold implements TurnPart {
   /** Whether a request has found the time unknown, so turns must call this part. */
   hasWork = false
+  /** Until this monotonic time, in ms, no request needs {@link mustHold} while the agreed time is known. */
+  checkedUntilMs = Number.NEGATIVE_INFINITY
   /** The memory that the held requests take, in bytes; 0 if none is held. */
   #heldBytes = 0
   readonly #options: TimeHoldOptions
@@ -64,11 +70,13 @@ export class TimeHold implements TurnPart {
    */
   mustHold(group: Uint8Array, seemsExpired = () => false): boolean {
     const { time, clock } = this.#options
-    if (time.now() !== null) {
+    const [timeMs, nowMs] = [time.now(), clock.now()]
+    if (timeMs !== null) {
       if (this.#held.length === 0) this.#sinceMs = null
+      if (!this.#isUsable(timeMs)) return this.#asksForTime(group)
+      this.checkedUntilMs = nowMs + CHECK_MS
       return false
     }
-    const nowMs = clock.now()
     if (nowMs >= (this.#sinceMs ?? nowMs) + REFUSAL_MS) return false
     const asks = this.#asksForTime(group)
     if (!asks && !(time.isBeingMeasured && seemsExpired())) return false
@@ -78,14 +86,17 @@ export class TimeHold implements TurnPart {
     return false
   }
 
+  #isUsable(timeMs: number | null): boolean {
+    return timeMs !== null && this.#options.machine.keyspace?.bookkeeping?.isAhead(timeMs) !== true
+  }
+
   #beginWait(nowMs: number): void {
     this.#sinceMs ??= nowMs
     this.hasWork = true
   }
 
-  #mayWait(nowMs: number): boolean {
-    const { time, requestTimeoutMs } = this.#options
-    return time.isBeingMeasured && nowMs < (this.#sinceMs as number) + Math.min(MAX_HOLD_MS, requestTimeoutMs / 2)
+  #mayWait(nowMs: number, sinceMs = this.#sinceMs as number, isBrief = this.#options.time.isBeingMeasured): boolean {
+    return isBrief && nowMs < sinceMs + Math.min(MAX_HOLD_MS, this.#options.requestTimeoutMs / 2)
   }
 
   /**
@@ -119,9 +130,11 @@ export class TimeHold implements TurnPart {
   poll(nowMs: number): void {
     if (this.#sinceMs === null && this.#held.length === 0) return
     const { time, notReady, arm } = this.#options
-    if (time.now() !== null) this.#sinceMs = null
+    const timeMs = time.now()
+    if (timeMs !== null) this.#sinceMs = null
     else if (this.#sinceMs !== null && this.#mayWait(nowMs)) return
-    if (this.#held.length === 0) return
+    const [oldest] = this.#held
+    if (oldest === undefined || this.#mayWait(nowMs, oldest.sinceMs, timeMs !== null && !this.#isUsable(timeMs))) return
     const reason = notReady()
     if (reason === null) this.#release(nowMs)
     else for (const { respond } of this.#take()) respond(notReadyRefusal(reason))
@@ -136,7 +149,7 @@ export class TimeHold implements TurnPart {
   #release(nowMs: number): void {
     for (const held of this.#take()) {
       try {
-        if (this.#options.time.now() === null && this.#asksForTime(held.group)) this.#holdAgain(held, nowMs)
+        if (!this.#isUsable(this.#options.time.now()) && this.#asksForTime(held.group)) this.#holdAgain(held, nowMs)
         else held.submit(held.group, held.sinceMs)
       } catch (error) {
         held.respond(refusalBy(error))

@@ -1,0 +1,268 @@
+import { suite } from 'uvu'
+import * as assert from 'uvu/assert'
+import type { OwnCommand } from '../../../../src/consensus/execution/machine.ts'
+import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
+import { agreedTime, type Tx } from '../../../../src/index.ts'
+import { applyMetered } from '../../../support/machines/metered.ts'
+import type { SiteConnection } from '../../../support/sites/site-connection.ts'
+import { ROUND_TRIP_MS, type Sites, type SitesOptions, withSites } from '../../../support/sites/sites.ts'
+import { Failure, type RedisCommand, type Reply } from '../../../verify/simulator/applications/redis-client.ts'
+import { LocalClient } from '../local-client.ts'
+
+const test = suite('TTLs after clocks that were ahead are corrected')
+
+const HOUR_MS = 3_600_000
+const LAN = [0, 1, 2].map((from) => [0, 1, 2].map((to) => (from === to ? 0 : 1)))
+
+const COMMANDS = {
+  keep: { keys: () => ['{j}'], update: (tx: Tx, ttlMs: number) => tx.put('{j}', 1, { ttlMs }) },
+  later: { keys: () => ['{t}'], update: (tx: Tx) => tx.schedule('{t}', agreedTime() + 1000, 'ring') },
+  ring: { keys: () => ['{t}'], update: (tx: Tx) => tx.redis('incr', '{t}') },
+}
+
+/** Runs a test, and then requires all replicas to have the same state. */
+function withCluster(body: (sites: Sites) => Promise<void>, options: SitesOptions = {}): Promise<void> {
+  const run = async (cluster: Sites) => {
+    await cluster.sleep(1000)
+    await body(cluster)
+    await cluster.sleep(1000)
+    const snapshots = cluster.sites.map(({ machine }) => Buffer.concat([...machine.snapshot()]).toString('hex'))
+    assert.is(new Set(snapshots).size, 1)
+  }
+  return withSites(run, { roundTripMs: LAN, storeOf: () => new KeyValueStore({ commands: COMMANDS }), ...options })
+}
+
+function setBack({ sites }: Sites, ms = HOUR_MS): void {
+  for (const { process } of sites) process.wallOffMs -= ms
+}
+
+/** Returns the reply at the first moment at which the replica does not refuse the command for lack of the time. */
+async function atOnce({ sleep }: Sites, redis: SiteConnection, ...command: RedisCommand): Promise<Reply> {
+  for (;;) {
+    const reply = await redis.call(...command)
+    if (!(reply instanceof Failure && reply.text.startsWith('TRYAGAIN'))) return reply
+    await sleep(1)
+  }
+}
+
+/** Each sets the TTL of the key `k`, which exists, or of its only field. */
+const WAYS: Readonly<Record<string, readonly [create: RedisCommand, ttl: (ms: number) => RedisCommand]>> = {
+  'SET PX': [['SET', 'k', 1], (ms) => ['SET', 'k', 1, 'PX', ms]],
+  'PEXPIRE of a list': [['RPUSH', 'k', 1], (ms) => ['PEXPIRE', 'k', ms]],
+  'PEXPIRE in a script': [['SET', 'k', 1], (ms) => ['EVAL', `redis.call('pexpire', KEYS[1], ${ms})`, 1, 'k']],
+  HPEXPIRE: [['HSET', 'k', 'f', 1], (ms) => ['HPEXPIRE', 'k', ms, 'FIELDS', 1, 'f']],
+}
+
+for (const [name, [create, ttl]] of Object.entries(WAYS)) {
+  for (const [network, roundTripMs] of Object.entries({ 'on a LAN': LAN, 'across regions': ROUND_TRIP_MS })) {
+    test(`the first ${name} that is accepted lasts as long as it says, ${network}`, () =>
+      withCluster(
+        async (cluster) => {
+          const redis = cluster.sites[1].redis()
+          await redis.pipeline([create, ttl(60_000)])
+          setBack(cluster)
+          await atOnce(cluster, redis, ...ttl(2000))
+          assert.is(await redis.call('EXISTS', 'k'), 1)
+          await cluster.sleep(2200)
+          assert.is(await redis.call('EXISTS', 'k'), 0)
+        },
+        { roundTripMs },
+      ))
+  }
+}
+
+test('PTTL and HPTTL tell how long a TTL that was not renewed still lasts', () =>
+  withCluster(async (cluster) => {
+    const redis = cluster.sites[2].redis()
+    await redis.call('SET', 'k', 1, 'PX', 60_000)
+    await redis.call('HSETEX', 'h', 'PX', 60_000, 'FIELDS', 1, 'f', 1)
+    setBack(cluster)
+    const left = [await atOnce(cluster, redis, 'PTTL', 'k'), await redis.call('HPTTL', 'h', 'FIELDS', 1, 'f')]
+    for (const ms of left.flat() as number[]) assert.ok(ms > HOUR_MS + 55_000 && ms < HOUR_MS + 60_000, `${ms} ms`)
+  }))
+
+test('a lock of the library ends with the TTL of its last renewal, and so do a JSON value and a timer', () =>
+  withCluster(async (cluster) => {
+    const { sites, sleep } = cluster
+    const [holder, db] = [await sites[0].library(), await sites[1].library()]
+    await holder.lock('job', { ttlMs: 9000 })
+    await db.call('keep', 60_000)
+    await db.call('later')
+    setBack(cluster)
+    await atOnce(cluster, sites[1].redis(), 'PTTL', '{j}')
+    await Promise.all([db.call('keep', 1000), db.call('later')])
+    await sleep(4000)
+    assert.equal([await db.get('{j}'), await db.get('{t}')], [null, '1'])
+    const leftMs = await db.ttl('locks/job/holder')
+    assert.ok(typeof leftMs === 'number' && leftMs > 5000 && leftMs <= 9000, `${leftMs} ms`)
+    await Promise.all([holder.close(), db.close()])
+  }))
+
+test('while the stamps cannot be lowered, TTLs are refused and other commands pass', () =>
+  withCluster(async (cluster) => {
+    const [redis, other] = [cluster.sites[0].redis(), cluster.sites[0].redis()]
+    await redis.call('SET', 'k', 1, 'PX', 60_000)
+    for (const { machine } of cluster.sites) machine.bookkeeping.upkeep = () => null
+    setBack(cluster)
+    await cluster.sleep(10_000)
+    const refused = redis.call('PEXPIRE', 'k', 1000)
+    const plain = other.pipeline([
+      ['SET', 'plain', 1],
+      ['GET', 'k'],
+    ])
+    assert.equal(await Promise.race([refused, plain]), ['OK', '1'])
+    assert.match(((await refused) as Failure).text, /^TRYAGAIN/)
+  }))
+
+test('a read-only cluster lowers its stamps too', () =>
+  withCluster(async (cluster) => {
+    const [site] = cluster.sites
+    const redis = site.redis()
+    await redis.call('SET', 'k', 1, 'PX', 60_000)
+    await site.runner.change({ kind: 'writes', isReadOnly: true }, false)
+    setBack(cluster)
+    assert.ok(((await atOnce(cluster, redis, 'PTTL', 'k')) as number) > HOUR_MS)
+  }))
+
+test('format 17 keeps the stamps, and after its upgrade a renewal has them lowered', () =>
+  withCluster(
+    async (cluster) => {
+      const { sites, sleep } = cluster
+      const redis = sites[0].redis()
+      const renewedMs = async () => {
+        await atOnce(cluster, redis, 'PEXPIRE', 'k', 60_000)
+        return ((await redis.call('PEXPIRETIME', 'k')) as number) - sites[0].process.wall()
+      }
+      await redis.call('SET', 'k', 1, 'PX', 60_000)
+      setBack(cluster)
+      await sleep(5000)
+      assert.ok((await renewedMs()) > HOUR_MS)
+      await sites[0].runner.change({ kind: 'upgrade' }, false)
+      await sleep(500)
+      await renewedMs()
+      await sleep(200)
+      assert.ok(Math.abs((await renewedMs()) - 60_000) < 200)
+    },
+    { format: 17 },
+  ))
+
+/** One store whose own commands the test proposes and applies. */
+class Store extends LocalClient {
+  #polledMs = 0
+
+  /** Returns the command that a replica would propose if its time stayed the same; null for none. */
+  propose(): Uint8Array | null {
+    const poll = () => {
+      this.#polledMs += 1000
+      return this.store.bookkeeping.upkeep(
+        this.#polledMs,
+        () => this.nowMs,
+        () => false,
+      ) as OwnCommand | null
+    }
+    return (poll() ?? poll())?.command ?? null
+  }
+
+  /** Applies the store's own commands until it has none, and returns their number. */
+  settle(): number {
+    let count = 0
+    for (let own = this.propose(); own !== null && count < 10; own = this.propose(), count++)
+      applyMetered(this.store, own)
+    return count
+  }
+
+  /** In how many ms the key `k` expires. */
+  get leftMs(): number {
+    return Number(this.say('pexpiretime k').slice(1)) - this.nowMs
+  }
+}
+
+function corrected(commands = 'set k 1 px 60000'): Store {
+  const store = new Store()
+  store.say(commands)
+  store.nowMs -= HOUR_MS
+  return store
+}
+
+for (const step of [0, 1, 2]) {
+  for (const create of ['set k 1 px 60000', 'set other 1 px 60000; set k 1']) {
+    test(`a renewal that is stalled with step ${step} of the lowering shortens no lock, after ${create}`, () => {
+      const store = corrected(create)
+      for (let done = 0; done < step; done++) applyMetered(store.store, store.propose() as Uint8Array)
+      const [stalled, renewal] = [store.propose(), store.send(['pexpire', 'k', '10000'])]
+      store.nowMs += 9000
+      store.say('pexpire k 10000')
+      if (stalled !== null) applyMetered(store.store, stalled)
+      store.settle()
+      renewal()
+      assert.is(store.leftMs, 10_000)
+    })
+  }
+}
+
+test('steps that arrive after those of another member, or after a later correction, change nothing', () => {
+  const store = corrected()
+  const commands = [0, 1].map(() => {
+    const own = store.propose() as Uint8Array
+    applyMetered(store.store, own)
+    return own
+  })
+  const renewal = store.send(['pexpire', 'k', '10000'])
+  store.nowMs += 9000
+  store.say('pexpire k 10000')
+  const repeat = () => commands.map((own) => applyMetered(store.store, own))
+  repeat()
+  assert.is(store.settle(), 0)
+  store.nowMs += HOUR_MS
+  store.say('set other 1 px 1000')
+  store.nowMs -= HOUR_MS
+  store.settle()
+  repeat()
+  renewal()
+  assert.is(store.leftMs, 10_000)
+})
+
+test('renewals between the steps do not keep the stamps ahead, in any number of corrections', () => {
+  const store = new Store()
+  store.say('set k 1; hset h f 1')
+  const renew = () => store.say('pexpire k 60000; hpexpire h 60000 fields 1 f; hpexpiretime h fields 1 f')
+  for (let round = 0; round < 1100; round++) {
+    store.nowMs += 5000
+    renew()
+    store.nowMs -= 4999
+    applyMetered(store.store, store.propose() as Uint8Array)
+    renew()
+    assert.is(store.settle(), 1)
+    assert.equal([renew(), store.leftMs], [`*1 :${store.nowMs + 60_000}`, 60_000], `round ${round}`)
+  }
+})
+
+for (const command of ['rename a k', 'copy a k replace', 'rename k b; rename b k']) {
+  test(`a stamp is lowered after ${command}`, () => {
+    const store = corrected('set a 1 px 60000; set k 1 px 60000')
+    store.settle()
+    store.say(`pexpire k 5000; ${command}; pexpire k 1000`)
+    assert.is(store.leftMs, 1000)
+  })
+}
+
+for (const steps of [0, 1, 2]) {
+  test(`a snapshot that begins after ${steps} steps has the state of that moment, and lowers its stamps too`, () => {
+    const store = corrected('set k 1 px 60000; hsetex h px 60000 fields 1 f 1')
+    for (let done = 0; done < steps; done++) applyMetered(store.store, store.propose() as Uint8Array)
+    const snapshot = store.store.capture()
+    const hash = store.store.stateHash()
+    store.settle()
+    assert.is(store.store.stateHash(), hash, 'no key is touched')
+    const restored = Object.assign(new Store(), { nowMs: store.nowMs })
+    restored.store.restore(Array.from(snapshot.chunks, (chunk) => chunk.slice()))
+    assert.is(restored.settle(), 2 - steps)
+    for (const one of [store, restored]) {
+      assert.is(one.say('hpexpire h 1000 fields 1 f; hpexpiretime h fields 1 f'), `*1 :${one.nowMs + 1000}`)
+      one.say('pexpire k 1000')
+    }
+    assert.equal([restored.leftMs, restored.store.stateHash()], [1000, store.store.stateHash()])
+  })
+}
+
+test.run()
