@@ -90,7 +90,9 @@ const NAMES: readonly string[] = Object.keys(Role)
 const MISTAKES: readonly (readonly [RegExp, string])[] = [
   [/\*/, 'a prefix has no wildcard: shop/ covers all keys that start with it'],
   [/[\s,;](read|write|admin)(:|$)/, 'several roles must be separate elements of the list'],
-  [/^\s|\s$/, 'the prefix starts or ends with whitespace'],
+  [/[\s,;\p{C}]/u, 'the prefix contains whitespace, a separator or an invisible character; a role has one prefix'],
+  [/^[\p{QMark}`]|[\p{QMark}`]$/u, 'the prefix starts or ends with a quotation mark'],
+  [/\$[{(\w]|%[A-Za-z_]\w*%|\{\{/, 'the prefix contains a variable that was not expanded'],
 ]
 
 /**
@@ -121,7 +123,8 @@ export function parseGrant(text: string): Grant {
 export function grantText({ role, prefix }: Grant): string {
   const name = NAMES[role - 1] as string
   const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(prefix)
-  return text === '' ? name : `${name}:${/[\p{C}\s*,;"]/u.test(text) ? quoted(text) : text}`
+  const needsQuotes = text.includes('"') || MISTAKES.some(([pattern]) => pattern.test(text))
+  return text === '' ? name : `${name}:${needsQuotes ? quoted(text) : text}`
 }
 
 /** Returns a JSON string without invisible characters, and without the commas at which `--roles` is split. */

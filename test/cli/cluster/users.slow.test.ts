@@ -83,6 +83,9 @@ test('refuses a role that does not mean what it looks like, over HTTP too', asyn
     ['write:a/ read:b/', /several roles/],
     ['write:a/;read', /several roles/],
     ['write: a/', /whitespace/],
+    ["write:'a/'", /quotation mark/],
+    ['write:$PREFIX', /variable/],
+    ['write:a/ b/', /one prefix/],
     ['write:"a/', /JSON string/],
   ]
   for (const [role, why] of roles) {

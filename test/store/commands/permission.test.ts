@@ -137,8 +137,8 @@ test('an allowed command accesses only keys that the roles cover', () => {
       ? [randomAction(random, 1000).command, ['', 'a', 'ab', 'b', 'x', 'abcd']]
       : [encodeStep(randomStep(random, 9)), ['', 'key', 'key 1', 'key 2', 'key 3', 'key 4', 'key 5']]
     const grants = Array.from({ length: random.below(6) }, () => {
-      const text = `${random.pick(['read', 'write', 'admin'])}:${random.pick(prefixes.slice(random.below(2)))}`
-      return parseGrant(text.replace(/:$/, ''))
+      const text = `${random.pick(['read', 'write', 'admin'])}:"${random.pick(prefixes.slice(random.below(2)))}"`
+      return parseGrant(text.replace(/:""$/, ''))
     })
     roles = new Roles(grants)
     const isAllowed = may(roles, command)

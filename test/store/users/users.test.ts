@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
 import { ResultOutcome } from '../../../src/store/encoding/command-results.ts'
 import { getCommand, putCommand, sequenceCommand } from '../../../src/store/encoding/commands.ts'
-import { ALL_ROLES, parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
+import { ALL_ROLES, grantText, parseGrant, Roles } from '../../../src/store/encoding/roles.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import {
   credentialsOf,
@@ -124,6 +124,21 @@ test('invalid names, roles and command positions are refused before they are pro
   throws(check(few), 'bad_command')
   few.fill(0, 5)
   assert.is(apply(store, few)[0], ResultOutcome.invalid, 'a faulty replica may pass on anything')
+})
+
+test('a prefix that looks like a mistake must be quoted, and is listed so', () => {
+  const quotes = ["'shop/'", '“shop/”', '‘shop/’', '`shop/`', 'shop/"']
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: a variable that no shell has expanded
+  const variables = ['${PREFIX}', 'app/$PREFIX/', '$(PREFIX)', '%PREFIX%', '{{prefix}}']
+  const lists = ['shop/ cart/', 'shop/,cart/', 'shop/;cart/', 'shop/\u00a0cart/', 'shop\u200b/']
+  for (const prefix of [...quotes, ...variables, ...lists]) {
+    throws(() => parseGrant(`write:${prefix}`), ['malformed', /if it is meant literally, write write:"/], prefix)
+    const grant = parseGrant(`write:${JSON.stringify(prefix)}`)
+    assert.is(new TextDecoder().decode(grant.prefix), prefix)
+    assert.equal(parseGrant(grantText(grant)), grant)
+  }
+  for (const text of ['write:{cart7}:', "read:o'brien/", 'read:usd$/', 'read:100%/', 'write:läden/'])
+    assert.is(grantText(parseGrant(text)), text)
 })
 
 test('passwords in commands must have the standard iteration count; those in a snapshot may differ', () => {
