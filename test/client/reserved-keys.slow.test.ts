@@ -4,24 +4,28 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Lease } from '../../src/client/index.ts'
-import { KeyValueStore } from '../../src/embedded/key-value-store.ts'
 import { Replica } from '../../src/embedded/replica.ts'
+import { jsonMachine, type Tx } from '../../src/index.ts'
 import { serveClients } from '../../src/server/http/server.ts'
 import { serveRedis } from '../../src/server/redis/index.ts'
 import { Client as RedisClient } from '../server/redis/compatibility/conversation.ts'
 import { runCli, withFolder } from '../support/cli.ts'
 import { freePorts } from '../support/ports.ts'
 import { flushAllCommand } from '../support/store/data-commands.ts'
-import { addUser } from '../support/store/users.ts'
+import { addUser, basic } from '../support/store/users.ts'
 import { rejects } from '../support/throws.ts'
 
 const test = suite('locks in the reserved keyspace')
+
+const machine = () =>
+  jsonMachine({ store: { keys: (key: string) => [key], update: (tx: Tx, key: string) => tx.put(key, 5e9) } })
 
 interface Cluster {
   readonly replica: Replica
   readonly url: string
   readonly db: Client
   readonly redis: RedisClient
+  readonly redisPort: number
 }
 
 /** Runs `body` with a cluster of one replica. */
@@ -29,7 +33,7 @@ function withCluster(body: (cluster: Cluster) => Promise<void>): Promise<void> {
   return withFolder(async (folder) => {
     const data = join(folder, 'data')
     const [peerPort, port] = (await freePorts(2)) as [number, number]
-    const replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: new KeyValueStore() })
+    const replica = await Replica.open({ id: 0, peers: [`127.0.0.1:${peerPort}`], data, machine: machine() })
     await replica.ready()
     const http = await serveClients(replica, { host: '127.0.0.1', port })
     const server = await serveRedis(replica, { host: '127.0.0.1', port: 0 })
@@ -37,7 +41,7 @@ function withCluster(body: (cluster: Cluster) => Promise<void>): Promise<void> {
     const db = await connect(url)
     const redis = new RedisClient(server.port)
     try {
-      await body({ replica, url, db, redis })
+      await body({ replica, url, db, redis, redisPort: server.port })
     } finally {
       redis.close()
       await db.close()
@@ -118,6 +122,49 @@ test('a role for locks/NAME takes that lock, and neither another lock nor the fl
     } finally {
       await worker.close()
     }
+  }))
+
+test('without the global write role, a user can only add 1 to a token, and cannot change the floor', () =>
+  withCluster(async ({ replica, url, db, redisPort }) => {
+    await (await db.lock('job')).release()
+    await addUser(replica, 'root', 'a password', 'write')
+    await addUser(replica, 'worker', 'a password', 'admin:locks/', 'write:leaders/', 'write:own')
+    await using worker = await connect<ReturnType<typeof machine>>(url, { user: 'worker', password: 'a password' })
+    const http = async (method: string, path: string, body: string) =>
+      (await fetch(`${url}/kv/${path}`, { method, body, headers: basic('worker', 'a password') })).status
+    const high = '5000000000'
+    for (const key of ['locks/job/token', 'leaders/job/token', 'locks/', 'leaders/']) {
+      const calls = [
+        () => worker.put(key, high),
+        () => worker.put(key, high, { ttlMs: 60_000 }),
+        () => worker.compareAndSet(key, '1', high),
+        () => worker.increment(key, 5e9),
+        () => worker.increment(key, -1),
+        () => worker.increment(key, 5_000_000_000n),
+        () => worker.delete(key),
+        () => worker.expire(key, 1),
+        () => worker.transaction({ if: [{ key: 'own', present: true }], else: [{ put: key, value: high }] }),
+      ]
+      for (const call of calls) await rejects(call(), ['forbidden', /global write role/], `${key}: ${call}`)
+      assert.equal([await http('PUT', key, high), await http('POST', `${key}/increment`, high)], [403, 403])
+      await rejects(worker.call('store', key), /reserved/)
+    }
+    // These commands succeed, on a Redis key of the same name.
+    const key = 'locks/job/token'
+    const lines = [
+      ...['auth worker "a password"', `set own ${high}`, `copy own ${key}`, `rename own ${key}`],
+      ...['multi', `incrby ${key} 7`, `spublish ${key} news`, 'exec'],
+      `eval "return redis.call('incr', KEYS[1])" 1 ${key}`,
+    ]
+    const redis = new RedisClient(redisPort)
+    for (const line of lines) assert.not.match(await redis.ask(line), /(^| )-[A-Z]/, line)
+    redis.close()
+    assert.is(await http('POST', `${key}/increment`, '1'), 200)
+    assert.equal([(await worker.lock('job')).token, (await worker.elect('job')).term], [3, 1])
+    assert.is(await worker.get(key), '3')
+    await worker.put('own/token', high)
+    await using root = await connect(url, { user: 'root', password: 'a password' })
+    await root.put(key, high)
   }))
 
 test('epaxos raise-tokens raises the tokens of all locks and elections, also unknown ones, and never lowers them', () =>

@@ -1,11 +1,14 @@
 import { latin1, readU16 } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { LATEST_FORMAT } from '../base/format.ts'
 import { Code, EXPECTED_BYTES, isCall, isUserCommand, type NamedKey } from '../encoding/commands.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from '../encoding/queries.ts'
+import { reservedPrefixOf } from '../encoding/reserved-keys.ts'
 import { Role, type Roles } from '../encoding/roles.ts'
 import { readScript, TextForm } from '../encoding/script-command.ts'
 import { isCheckedFor, readUser, type Users } from '../users/users.ts'
 import { readDataCommand } from './decoding.ts'
+import { readStep } from './handler/counters.ts'
 import type { CommandDefinition, DataCommand } from './handler/definition.ts'
 import type { BoundArguments } from './handler/key-specs.ts'
 import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts'
@@ -18,7 +21,8 @@ import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts
  *
  * @param users the current users: changing a user requires managing all of that user's roles
  * @param calls the JSON commands of the store, which compute the keys of a call
- * @throws EpaxosError with code `bad_command` or `too_large` for an invalid command
+ * @throws EpaxosError with code `bad_command` or `too_large` for an invalid command, or `forbidden` if the roles cover
+ * the key of a fencing token, but do not permit this change of it
  */
 export function mayDo(
   roles: Roles,
@@ -63,7 +67,22 @@ function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolea
     const command = readDataCommand(bytes, keyStart, keyEnd, end, LATEST_FORMAT) as DataCommand
     return mayAccess(roles, command.definition, command)
   }
-  return mayUse(roles, keysOf(item))
+  const keys = keysOf(item)
+  if (!mayUse(roles, keys)) return false
+  if (!keys[0]?.isWritten || !forgesToken(item) || roles.has(Role.write)) return true
+  const rule = 'without the global write role, a user may only add 1 to a fencing token, and not write their floor'
+  throw new EpaxosError(ErrorCode.forbidden, `permission denied: ${rule}`)
+}
+
+/**
+ * Whether a write changes the token floor, or a token other than by adding 1. The token of an unused lock becomes the
+ * floor of all locks (unused-tokens.ts). Data commands, scripts and JSON commands cannot write reserved keys at all.
+ */
+function forgesToken({ code, bytes, keyStart, keyEnd }: CheckedItem): boolean {
+  const prefix = reservedPrefixOf(bytes, keyStart, keyEnd)
+  if (prefix === null || code === Code.publish) return false
+  if (!latin1(bytes, keyStart, keyEnd).endsWith('/token')) return keyEnd - keyStart === prefix.length
+  return code !== Code.increment || readStep(bytes, keyEnd) !== 1
 }
 
 function mayUse(roles: Roles, keys: readonly NamedKey[]): boolean {
