@@ -82,6 +82,7 @@ export class Follower implements Service, FollowerPort {
   readonly forWrites = []
   readonly acceptsWrites = false
   readonly lastNotice = null
+  readonly isExecutedByAll = () => false
   isMachineClosed = false
   readonly #parts: FollowerParts
   readonly #onFailure: (error: Error) => void

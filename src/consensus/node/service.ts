@@ -232,6 +232,10 @@ export class ReplicaService implements Service {
     return this.#runner.requests.hasExecuted(instance)
   }
 
+  isExecutedByAll(token: string): boolean {
+    return this.#runner.requests.isExecutedByAll(token)
+  }
+
   get ageMs(): number | null {
     return this.#runner.requests.ageMs
   }

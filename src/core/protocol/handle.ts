@@ -29,7 +29,7 @@ export interface PeersView extends View<Peers, 'alive' | 'countHeard' | 'floorMs
 
 /** The queries. None of them changes the core. */
 export interface CoreStatus
-  extends View<Core, 'id' | 'quorums' | 'bootstrapped' | 'hasQuorum' | 'isOutvoted' | 'refuses'>,
+  extends View<Core, 'id' | 'quorums' | 'floor' | 'bootstrapped' | 'hasQuorum' | 'isOutvoted' | 'refuses'>,
     View<Core, 'nowMs' | 'dueMs' | 'briefMs' | 'isCheckDue' | 'hasEffects'>,
     View<
       Core,

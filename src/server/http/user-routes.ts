@@ -1,5 +1,7 @@
+import { setTimeout as pause } from 'node:timers/promises'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
+import { OUTAGE_SILENCE_MS } from '../../consensus/node/base/requests.ts'
 import type { Lanes } from '../../core/base/chunks.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ResultOutcome, readResult } from '../../store/encoding/command-results.ts'
@@ -19,6 +21,19 @@ const MAX_USER_BYTES = 64 << 10
 /** Calls `done` once the local state includes every write acknowledged so far by any replica. */
 function afterReadBarrier(call: HttpCall, done: () => void): void {
   call.replica.read(encodeGroup([sizesCommand()]), 'linearizable', responding(call, true, done))
+}
+
+const POLL_MS = 20
+
+/**
+ * Replies once every member has executed a change, because each authorizes its clients from its own state. One that
+ * seems down may still serve them, through another peer. By the limit, it has the change, or has given up its clients.
+ */
+async function replyOnceEverywhere({ replica, reply }: HttpCall): Promise<void> {
+  const [{ token }, endMs] = [replica, performance.now() + OUTAGE_SILENCE_MS]
+  while (reply.open && !replica.isExecutedByAll(token) && performance.now() < endMs)
+    await pause(Math.min(POLL_MS, endMs - performance.now()))
+  reply.noContent()
 }
 
 export function listUsers(call: HttpCall): void {
@@ -42,12 +57,15 @@ export function changeUser(name: string, call: HttpCall, accounts: Accounts, log
   const change = (roles: Roles | null, command: (expected?: Lanes) => Uint8Array) =>
     afterReadBarrier(call, () => {
       accounts.checkChange(name, roles)
+      // The first user of an open cluster ends the access without a password.
+      const revokes = roles === null || accounts.isOpen || localUsers(replica)?.find(name) !== undefined
       submit(command(localUsers(replica)?.hash), call, (result) => {
         const { outcome } = readResult(result)
         if (outcome === ResultOutcome.done) {
           const about = { user: name, by: principal.name, method: head.method.toUpperCase() }
           logger.info(about, 'user change requested by a client was applied')
-          reply.noContent()
+          if (revokes) void replyOnceEverywhere(call)
+          else reply.noContent()
         } else if (outcome === ResultOutcome.unmet)
           reply.refuse(ErrorCode.badChange, 'users were changed concurrently; retry')
         else if (outcome === ResultOutcome.tooLarge)

@@ -40,6 +40,7 @@ export class FakeRequests implements Requests {
   readonly executing = null
   readonly lastNotice = null
   readonly hasExecuted = () => true
+  readonly isExecutedByAll = () => true
   readonly hasNotice = () => true
   readonly hasLastNotice = () => false
   readonly drain = new Drain()

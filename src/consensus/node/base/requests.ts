@@ -413,6 +413,9 @@ export interface Requests {
   /** Whether the local state includes an instance. It includes all that have executed in earlier epochs. */
   hasExecuted(instance: EpochInstance): boolean
 
+  /** Whether heartbeats show that every member has executed a {@link token} of this replica. False after its epoch. */
+  isExecutedByAll(token: string): boolean
+
   /**
    * The staleness bound: the local state may lack writes that were acknowledged in the last `ageMs` ms. Null if
    * unknown.

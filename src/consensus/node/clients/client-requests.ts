@@ -4,7 +4,7 @@ import type { Vector } from '../../../core/engine/engine.ts'
 import { FootprintBuilder } from '../../../core/engine/footprint.ts'
 import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { Clock } from '../../base/clock.ts'
-import { decodeToken, encodeToken } from '../../codec/token.ts'
+import { decodeToken, encodeToken, readToken } from '../../codec/token.ts'
 import type { Executor } from '../../execution/executor.ts'
 import { encodeGroup, GROUP_COUNT_AT, GROUP_HEADER_BYTES } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
@@ -51,7 +51,7 @@ export interface ServingParts {
     readonly shares: { readonly sessionBytes: number }
     readonly requestTimeoutMs: number
   }
-  readonly core: Pick<CoreStatus, 'executed' | 'quorums' | 'peers'>
+  readonly core: Pick<CoreStatus, 'executed' | 'floor' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly expiries: Pick<Expiries, 'before' | 'mayBeDue'>
   readonly proposals: Proposals
@@ -246,6 +246,13 @@ export class ClientRequests {
   hasExecuted({ epoch, row, slot }: EpochInstance): boolean {
     const serving = this.#serving
     return serving !== null && (epoch === serving.epoch ? serving.core.executed.has(row, slot) : epoch < serving.epoch)
+  }
+
+  isExecutedByAll(token: string): boolean {
+    const { core, clusterId, epoch } = this.#serving as ServingParts
+    const { slots, epoch: its } = readToken(token, clusterId ?? '')
+    // A floor of zeros does not show that the others have finished the previous epoch.
+    return its === epoch && core.floor.some(Boolean) && core.floor.every((slot, row) => slot >= (slots[row] as number))
   }
 
   get ageMs(): number | null {
