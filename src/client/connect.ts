@@ -5,6 +5,7 @@ import { Client, type ClientParts } from './client.ts'
 import { CONNECTION_OPTIONS, type ConnectionOptions } from './connection.ts'
 import { Pipeline, type PipelineOptions } from './pipeline.ts'
 import type { Platform } from './platform.ts'
+import { ReplicaUrls } from './urls.ts'
 import { Watches } from './watches.ts'
 
 export interface ConnectOptions extends ConnectionOptions {
@@ -55,7 +56,7 @@ export async function openParts(
   assertNames('a client', options, names, ErrorCode.configuration)
   const { session = true, firstRequest = 1, learn = true, requestTimeoutMs = 10_000, ...connection } = options
   // Undefined if, say, an environment variable is missing.
-  const list = [urls ?? []].flat()
+  const known = new ReplicaUrls([urls ?? []].flat())
   const pipelineOptions = {
     ...(session === false && { silenceMs: SILENCE_WITHOUT_SESSION_MS }),
     ...connection,
@@ -64,9 +65,10 @@ export async function openParts(
     firstRequest: positive('firstRequest', firstRequest),
     requestTimeoutMs: positive('requestTimeoutMs', requestTimeoutMs),
   }
-  const pipeline = new Pipeline(list, pipelineOptions, platform)
+  const pipeline = new Pipeline(known, pipelineOptions, platform)
   await pipeline.failover.open()
-  const watches = new Watches(list, () => ({ ...connection, learn, clusterId: pipeline.failover.clusterId }), platform)
+  const ofWatches = () => ({ ...connection, learn, requestTimeoutMs, clusterId: pipeline.failover.clusterId })
+  const watches = new Watches(known, ofWatches, platform)
   return { pipeline, watches, platform }
 }
 

@@ -248,7 +248,7 @@ export class Connection {
     let why = ''
     let helloMs = 0
     socket.onerror = ({ error }) => {
-      why = error === undefined ? likelyReason() : `: ${reasonOf(error)}`
+      why = error === undefined ? likelyReason() : `: ${reasonOf(error)}${urlHint(error)}`
     }
     socket.onclose = () => {
       fail(ErrorCode.unreachable, `failed to connect to ${this.url}${why}`)
@@ -384,6 +384,13 @@ export function ping(connection: Connection, respond: (response: ConnectionRespo
 function checkTime(name: string, ms: number, max: number): void {
   if (typeof ms === 'number' && ms >= 1 && ms <= max) return
   throw new EpaxosError('configuration', `invalid ${name}: must be from 1 to ${max} ms, got ${ms}`)
+}
+
+/** What a failed WebSocket upgrade says about the URL; empty if nothing. */
+function urlHint({ message }: Error): string {
+  if (message.startsWith('Parse Error')) return '; it may be a Redis port: use the client port'
+  if (message.endsWith('response: 404')) return "; it may be a peer port, or a proxy's wrong path: use the client port"
+  return message.endsWith('response: 400') ? '; the URL must have no path, except one that a proxy removes' : ''
 }
 
 /** Browsers do not reveal why a connection failed, so this returns the likely causes. */

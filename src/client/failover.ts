@@ -2,7 +2,7 @@ import type { Timer } from '../consensus/base/runtime.ts'
 import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { Connection, type ConnectionOptions, ping } from './connection.ts'
 import type { Platform } from './platform.ts'
-import { ReplicaUrls } from './urls.ts'
+import type { ReplicaUrls } from './urls.ts'
 
 /** Backoff between rounds of failed connection attempts: exponential with jitter. */
 const FIRST_PAUSE_MS = 25
@@ -27,6 +27,8 @@ const SPECIFIC_ERRORS: readonly ErrorCode[] = ['unauthorized', 'configuration', 
 export interface FailoverOptions extends ConnectionOptions {
   /** Whether the client learns the URLs of replicas from other replicas. */
   readonly learn: boolean
+  /** How long its own cluster must be unreachable, in ms, before the client concludes that another has replaced it. */
+  readonly requestTimeoutMs: number
 }
 
 export interface FailoverHandlers {
@@ -36,7 +38,7 @@ export interface FailoverHandlers {
   up(): void
   /** Called when the current replica is not ready, so that its pending requests will be slow. */
   notReady(connection: Connection): void
-  /** Called when every given URL leads to another cluster, and no other URL is reachable. */
+  /** Called when no URL is reachable, and all given ones lead to another cluster, or after the timeout any has. */
   foreign(): void
 }
 
@@ -49,6 +51,7 @@ export class Failover {
   readonly #urls: ReplicaUrls
   readonly #options: ConnectionOptions
   readonly #learns: boolean
+  readonly #timeoutMs: number
   readonly #platform: Platform
   readonly #handlers: FailoverHandlers
   /** The cluster that all connections must lead to; empty until one is known. */
@@ -78,16 +81,16 @@ export class Failover {
   otherMachine = false
   lastError: EpaxosError | null = null
 
-  /** Throws an `EpaxosError` with code `configuration`. */
   constructor(
-    urls: readonly string[],
-    { learn, ...options }: FailoverOptions,
+    urls: ReplicaUrls,
+    { learn, requestTimeoutMs, ...options }: FailoverOptions,
     platform: Platform,
     handlers: FailoverHandlers,
   ) {
-    this.#urls = new ReplicaUrls(urls)
+    this.#urls = urls
     this.#options = options
     this.#learns = learn
+    this.#timeoutMs = requestTimeoutMs
     this.#platform = platform
     this.#handlers = handlers
     this.clusterId = options.clusterId ?? ''
@@ -160,13 +163,17 @@ export class Failover {
 
   async #dialUntilConnected(): Promise<void> {
     this.#dialling = true
+    const endMs = this.#platform.now() + this.#timeoutMs
     for (let tried = 1; this.current === null && !this.#closed; tried++) {
       await this.#pause()
       if (this.#closed) break
       const url = this.#order[0] as string
       await this.#try(url)
       this.#putLast(url)
-      if (this.current === null && tried >= this.#order.length && this.#urls.allForeign) this.#handlers.foreign()
+      const isReplaced = this.#urls.allForeign || (this.#urls.hasMetForeign && this.#platform.now() >= endMs)
+      if (this.current === null && tried >= this.#order.length && isReplaced) this.#handlers.foreign()
+      // The cluster may return during the long pauses of an idle client, so a new request gets a whole round.
+      if (!this.#handlers.wanted() && !this.#urls.allForeign) tried = 0
     }
     this.#dialling = false
     if (this.current !== null) this.#handlers.up()
@@ -191,7 +198,7 @@ export class Failover {
 
   async #connect(url: string): Promise<Connection> {
     const connection = await Connection.open(url, { ...this.#options, clusterId: this.clusterId }, this.#platform)
-    this.#urls.tried(url, false)
+    this.#urls.reached(url)
     return connection
   }
 

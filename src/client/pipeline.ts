@@ -22,6 +22,7 @@ import {
 import type { Platform } from './platform.ts'
 import { RequestStream } from './stream.ts'
 import { Tokens } from './tokens.ts'
+import type { ReplicaUrls } from './urls.ts'
 
 /** A generous bound on the group header, the session and the command's length field. */
 const GROUP_HEADROOM_BYTES = 256
@@ -52,7 +53,6 @@ export interface PipelineOptions extends FailoverOptions {
    */
   readonly session: string | true | null
   readonly firstRequest: number
-  readonly requestTimeoutMs: number
 }
 
 interface Reason {
@@ -113,13 +113,12 @@ export class Pipeline {
   /** Why nothing can be sent any more; see {@link abandon}. */
   #abandoned: Reason | null = null
 
-  /** Throws an `EpaxosError` with code `configuration`. */
-  constructor(urls: readonly string[], options: PipelineOptions, platform: Platform) {
+  constructor(urls: ReplicaUrls, options: PipelineOptions, platform: Platform) {
     this.#options = options
     this.#platform = platform
     this.#congestion = new Congestion(MAX_IN_FLIGHT_BYTES, () => platform.random())
-    const { session, firstRequest, requestTimeoutMs, ...failover } = options
-    this.#holds = new WriteHolds(platform, requestTimeoutMs)
+    const { session, firstRequest, ...failover } = options
+    this.#holds = new WriteHolds(platform, options.requestTimeoutMs)
     this.#stream = typeof session === 'string' ? new RequestStream(session, firstRequest) : null
     this.failover = new Failover(urls, failover, platform, {
       wanted: () => this.#open.size > 0,
@@ -522,7 +521,7 @@ export class Pipeline {
 
   /** Fails the queued commands: the reachable replicas belong to another cluster, so waiting would not help. */
   #onForeign(): void {
-    const message = 'all given URLs now lead to a different cluster'
+    const message = 'the reachable URLs now lead to a different cluster'
     this.#giveUp(
       ({ connection }) => connection === null,
       () => ({ code: ErrorCode.foreignCluster, message }),

@@ -1,4 +1,4 @@
-import { shownAddress } from '../consensus/base/input.ts'
+import { isUrlList, shown, shownAddress } from '../consensus/base/input.ts'
 import { EpaxosError } from '../core/base/errors.ts'
 
 /** The path at which clients open WebSockets, after any path that a proxy adds. */
@@ -36,9 +36,16 @@ export class ReplicaUrls {
   readonly #foreign = new Set<string>()
   /** Discovered URLs that led to another cluster. They are ignored for the rest of this epoch. */
   readonly #rejected = new Set<string>()
+  /** Whether any URL has led to another cluster since one last led to the right one. */
+  hasMetForeign = false
 
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(urls: readonly string[]) {
+    const list = urls.find(isUrlList)
+    if (list !== undefined) {
+      const rule = 'must be one URL; pass several as an array'
+      throw new EpaxosError('configuration', `invalid replica URL: ${rule}, got ${shown(String(list))}`)
+    }
     this.#given = [...new Set(urls.map(socketUrl))]
     if (this.#given.length === 0) throw new EpaxosError('configuration', 'at least one replica URL is required')
   }
@@ -80,8 +87,15 @@ export class ReplicaUrls {
     return old !== undefined && this.#learned.delete(old)
   }
 
-  /** Records whether `url` led to another cluster. A discovered URL is then dropped. */
+  /** Records that `url` led to the right cluster. */
+  reached(url: string): void {
+    this.#foreign.delete(url)
+    this.hasMetForeign = false
+  }
+
+  /** Records a failure at `url`, and whether it led to another cluster. A discovered URL is then dropped. */
   tried(url: string, isForeign: boolean): void {
+    this.hasMetForeign ||= isForeign
     if (this.#given.includes(url)) {
       if (isForeign) this.#foreign.add(url)
       else this.#foreign.delete(url)

@@ -7,6 +7,7 @@ import type { Connection, ConnectionResponse } from './connection.ts'
 import { Failover, type FailoverOptions } from './failover.ts'
 import type { Pipeline } from './pipeline.ts'
 import type { Platform } from './platform.ts'
+import type { ReplicaUrls } from './urls.ts'
 
 /** An idle watch gets a response every few seconds, so its connection tolerates longer silence. */
 const SILENCE_MS = 3000
@@ -22,18 +23,17 @@ const ELSEWHERE: readonly ErrorCode[] = [ErrorCode.notReady, ErrorCode.closed, E
  * a slow replica. When the connection breaks, each watch resumes on the next replica from its last token.
  */
 export class Watches {
-  readonly #urls: readonly string[]
+  readonly #urls: ReplicaUrls
   readonly #options: () => FailoverOptions
   readonly #platform: Platform
   #failover: Failover | null = null
   readonly #open = new Set<Watch>()
   #closed = false
   /** Callbacks to run when a connection is established, or none will be. */
-  #waiting: (() => void)[] = []
-  #foreign = false
+  #waiting: ((isForeign: boolean) => void)[] = []
 
   /** @param options evaluated when the first watch starts */
-  constructor(urls: readonly string[], options: () => FailoverOptions, platform: Platform) {
+  constructor(urls: ReplicaUrls, options: () => FailoverOptions, platform: Platform) {
     this.#platform = platform
     this.#urls = urls
     this.#options = options
@@ -69,12 +69,11 @@ export class Watches {
   #disconnect(): void {
     this.#failover?.close()
     this.#failover = null
-    this.#foreign = false
     this.#wake()
   }
 
-  #wake(): void {
-    for (const wake of this.#waiting.splice(0)) wake()
+  #wake(isForeign = false): void {
+    for (const wake of this.#waiting.splice(0)) wake(isForeign)
   }
 
   /** @param first the connection for the first attempt, instead of that of the watches */
@@ -101,19 +100,16 @@ export class Watches {
       wanted: () => this.#open.size > 0,
       up: () => this.#wake(),
       notReady: (connection) => connection.close(),
-      foreign: () => {
-        this.#foreign = true
-        this.#wake()
-      },
+      foreign: () => this.#wake(true),
     })
     const { current } = this.#failover
     if (current !== null && !current.closed) return current
-    await new Promise<void>((resolve) => {
+    const isForeign = await new Promise<boolean>((resolve) => {
       this.#waiting.push(resolve)
       this.#failover?.want()
     })
-    if (!this.#foreign) return null
-    throw new CommandError(ErrorCode.foreignCluster, 'refused', 'all URLs now lead to a different cluster')
+    if (!isForeign) return null
+    throw new CommandError(ErrorCode.foreignCluster, 'refused', 'the reachable URLs now lead to a different cluster')
   }
 }
 

@@ -9,8 +9,10 @@ import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 /** A source is left after this much silence, and a round trip. It sends ten heartbeats a second. */
 const SILENCE_MS = 1200
 
-/** A follower gives up after this many reports that no member has accepted, if another cluster is at all given URLs. */
+/** A follower gives up after this many reports that no member has accepted, if a URL has led to another cluster. */
 const MAX_UNHEARD_REPORTS = 10
+
+const REFUSES = 'it refuses this follower: both need the same follower secret, and a release with followers'
 
 export interface MemberLinksOptions {
   readonly follow: FollowSettings
@@ -106,7 +108,7 @@ export class MemberLinks {
     const sinceMs = platform.now()
     await ask(link, { type: 'keep', ...report() })
     this.#unheard = 0
-    this.#urls.tried(url, false)
+    this.#urls.reached(url)
     const isNew = !this.roundTripMs.has(link)
     this.roundTripMs.set(link, platform.now() - sinceMs)
     if (!isNew) return
@@ -144,12 +146,14 @@ export class MemberLinks {
     const { code, message } = error
     if (code === ErrorCode.unauthorized) this.areMembersOpen = false
     this.#urls.tried(url, code === ErrorCode.foreignCluster)
+    const itself = 'it is a follower, perhaps this one: name a member'
     const hints: Partial<Record<ErrorCode, string>> = {
-      unauthorized: 'it refuses this follower: both need the same follower secret, and a release with followers',
+      unauthorized: `${REFUSES}; or ${itself}`,
       malformed: `it does not support followers; upgrade it (${message})`,
+      not_ready: message.startsWith('this follower') ? itself : message,
     }
     this.problems.set(url, hints[code] ?? message)
-    if (!this.#urls.allForeign || this.#unheard <= MAX_UNHEARD_REPORTS) return
+    if (!this.#urls.hasMetForeign || this.#unheard <= MAX_UNHEARD_REPORTS) return
     // Otherwise it would serve the data and admit the users of the old cluster for ever.
     const what = 'another cluster is at the URLs of this follower, as after a restore: start it again to follow that'
     this.#options.failed(new EpaxosError(ErrorCode.foreignCluster, what))

@@ -3,6 +3,7 @@ import * as assert from 'uvu/assert'
 import { type Client, type CommandError, Connection, connect } from '../../src/client/index.ts'
 import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
+import { freePorts } from '../support/ports.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
 import { until, untilDone } from '../support/until.ts'
 
@@ -49,10 +50,7 @@ test('a client never follows a learned address into another cluster', async () =
   await untilDone(() => client.put('k', 'v'))
   await proxy.close()
   const errors = await putsAfterTheCut(client)
-  assert.equal(
-    errors.map(({ code }) => code),
-    ['timeout', 'timeout', 'timeout'],
-  )
+  for (const { code } of errors) assert.match(code, /^(timeout|foreign_cluster)$/)
   assert.is(errors.at(-1)?.outcome, 'refused')
   assert.is(doneByB(), before)
   await client.close()
@@ -72,6 +70,56 @@ test('where all given addresses lead to another cluster, calls fail at once, as 
   assert.is(doneByB(), before)
   await client.close()
   await other.close()
+})
+
+test('after a restore, all that waits fails, although one of the URLs stays dead', async () => {
+  const [port, dead] = (await freePorts(2)) as [number, number]
+  const first = await Replicas.open({ count: 1, clientPorts: [port] })
+  await using client = await connect([first.url(0), `http://127.0.0.1:${dead}`], { requestTimeoutMs: 1000 })
+  const [watch, leaders] = [client.watch('k'), client.leaders('job')]
+  await Promise.all([watch.ready, leaders.next()])
+  const waits = [watch, client.feed('events').follow(), leaders].map((all) => rejection(Array.fromAsync<unknown>(all)))
+  await first.close()
+  const restored = await Replicas.open({ count: 1, clientPorts: [port] })
+  for (const { code } of await Promise.all(waits)) assert.is(code, 'foreign_cluster')
+  await until(async () => (await rejection(client.put('k', 'v'))).code === 'foreign_cluster', 'a refused write')
+  assert.is(restored.replica(0).status().counts.commands, 0)
+  await restored.close()
+})
+
+test('a watch uses the URLs that its client has learned, and fails if they lead to a restored cluster', async () => {
+  const first = await Replicas.open()
+  await until(() => requestsOf(first.replica(0)).clientUrls.every((url) => url !== ''), 'addresses learned')
+  await using client = await connect(first.url(0), { requestTimeoutMs: 1000 })
+  await first.stop(0)
+  await untilDone(() => client.put('k', 'v'))
+  const changes = client.watch('k')[Symbol.asyncIterator]()
+  await untilDone(() => client.put('k', 'w'))
+  assert.ok((await changes.next()).value)
+  await changes.return?.()
+  await first.close()
+  const restored = await Replicas.open({ count: 1, clientPorts: [first.port(1)] })
+  assert.is((await rejection(Array.fromAsync(client.watch('k')))).code, 'foreign_cluster')
+  await restored.close()
+})
+
+test('a watch outlasts an outage of any length if no other cluster appears, and a short one if one does', async () => {
+  for (const [others, requestTimeoutMs] of [[[], 100] as const, [b.urls, 120_000] as const]) {
+    const own = await Replicas.open({ count: 1, durability: 'fsync' })
+    await using client = await connect([own.url(0), ...others], { requestTimeoutMs })
+    const watch = client.watch('k')
+    await watch.ready
+    const next = watch[Symbol.asyncIterator]().next()
+    await own.stop(0)
+    const read = client.withSignal(AbortSignal.timeout(500))
+    for (let i = 0; i < 3; i++) assert.match((await rejection(read.get('k'))).code, /^(timeout|aborted)$/)
+    await own.start(0)
+    await own.ready()
+    await own.replica(0).put('k', 'v')
+    assert.ok((await next).value)
+    await client.close()
+    await own.close()
+  }
 })
 
 test('a client that knows its cluster meets no other one, and the replica refuses as well', async () => {

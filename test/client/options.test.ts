@@ -28,6 +28,13 @@ test('a string or bytes instead of options is the key prefix', async () => {
   await db.close()
 })
 
+test('several URLs in one string are refused as that', async () => {
+  const url = replicas.url(0)
+  for (const list of [`${url},${url}`, `${url}/,${url}/`, `${url}/ ${url}/`, `${url}/;${url}`, `${url},`])
+    await rejects(connect(list), ['configuration', /must be one URL; pass several as an array/], list)
+  await (await connect(`${url.replace('//', '//ann:a,b@')}\n`)).close()
+})
+
 test('a prefix that is undefined does not stand for all keys', async () => {
   const db = await connect(replicas.urls)
   const missing: Untyped = undefined

@@ -55,12 +55,14 @@ test('a follower stops once another cluster has taken the place of its own, as a
   assert.equal(await failuresAfter([['down', 'down', 'down'], 20], [['other', 'other', 'down'], 1]), [
     'foreign_cluster',
   ])
+  assert.equal(await failuresAfter([['other', 'down', 'down'], 20]), ['foreign_cluster'])
+  assert.equal(await failuresAfter([['down', 'down', 'other'], 20]), ['foreign_cluster'])
 })
 
-test('it goes on if a member responds, is only briefly away, or may return at a given URL', async () => {
+test('it goes on if a member responds or is only briefly away, or if no other cluster appears', async () => {
   assert.equal(await failuresAfter([['other', 'other', 'own'], 20]), [])
   assert.equal(await failuresAfter([['other', 'other', 'own'], 20], [['other', 'other', 'down'], 5]), [])
-  assert.equal(await failuresAfter([['other', 'down', 'down'], 20]), [])
+  assert.equal(await failuresAfter([['own', 'own', 'other'], 5], [['down', 'down', 'down'], 20]), [])
 })
 
 test.run()

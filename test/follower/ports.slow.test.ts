@@ -10,6 +10,7 @@ import * as epaxos from '../../src/index.ts'
 import { Client } from '../server/redis/compatibility/conversation.ts'
 import { withFolder } from '../support/cli.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
+import { freePorts } from '../support/ports.ts'
 import { rejects } from '../support/throws.ts'
 import { until } from '../support/until.ts'
 
@@ -131,6 +132,34 @@ test('a follower that the members refuse says why, and serves no client', async 
     await until(() => /both need the same follower secret/.test(replica.notReady ?? ''), 'the reason')
     for (const bearer of ['', AS_ANN]) assert.match(await http(url, 'GET /status', bearer), /^503/)
     assert.match(await redis().ask('info'), /^-LOADING/)
+  }
+})
+
+test('a follower and a client say what is wrong with a path, a peer port or a Redis port', async () => {
+  const resp = await epaxos.serveRedis(members.replica(0), LOOPBACK)
+  try {
+    for (const [url, why] of [
+      [`${members.url(0)}/status`, /must have no path/],
+      [`http://127.0.0.1:${members.peerPort(0)}`, /may be a peer port/],
+      [`http://127.0.0.1:${resp.port}`, /may be a Redis port/],
+    ] as const) {
+      await rejects(epaxos.connect(url, { openTimeoutMs: 30_000 }), ['unreachable', why])
+      await using lost = await openFollower([url], { followerSecret: FOLLOWER_SECRET })
+      await until(() => why.test(lost.replica.notReady ?? ''), `the reason for ${url}`)
+    }
+  } finally {
+    await resp.close()
+  }
+})
+
+test('a follower that reaches itself at a URL that it does not advertise says so', async () => {
+  for (const secret of [{}, { followerSecret: FOLLOWER_SECRET }]) {
+    const [port] = (await freePorts(1)) as [number]
+    const follow = [`http://127.0.0.1:${port}`]
+    await using replica = await epaxos.Replica.open({ follow, machine: machine(), ...secret })
+    const web = await epaxos.serveClients(replica, { ...LOOPBACK, port })
+    const saysSo = () => /a follower, perhaps this one/.test(replica.notReady ?? '')
+    await until(saysSo, 'the reason').finally(() => web.close())
   }
 })
 

@@ -15,6 +15,12 @@ export function shownAddress(text: string): string {
   return `${shown(text)}${isBare ? '; an IPv6 address needs brackets, as in [::1]:7000' : ''}`
 }
 
+/** Whether a text that should be one URL is a list, which may parse as a URL with an odd path or host. */
+export function isUrlList(text: string): boolean {
+  // A password may contain any of the separators.
+  return /\S\s+\S|,|:\/\/.*:\/\//.test(String(text).replace(/\/\/[^/]*@/, '//'))
+}
+
 /** Returns a private key in PEM. Throws an `EpaxosError` with code `configuration` if it needs a passphrase. */
 export function unencrypted(key: string): string {
   if (!/(-----BEGIN |Proc-Type: 4,)ENCRYPTED/.test(key)) return key

@@ -1,6 +1,6 @@
 import { hostname } from 'node:os'
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
-import { shownAddress } from '../../base/input.ts'
+import { isUrlList, shown, shownAddress } from '../../base/input.ts'
 import { assertNames } from '../../execution/arguments.ts'
 import type { TlsFiles } from '../../tls/credentials.ts'
 import type { SecretFile, Secrets } from '../../tls/secrets.ts'
@@ -62,6 +62,8 @@ export function followSettings(options: FollowOptions & OtherOptions, secret: Se
       throw invalid('followLogin: user and password must be strings')
   }
   const usesTls = urls.map((url) => isSecure(url, tls === false)).includes(true)
+  const own = urls.find((url) => placeOf(url) === placeOf(advertise))
+  if (own !== undefined) throw invalid(`follow URL: must be that of a member, not of this follower, got ${shown(own)}`)
   const ca = followCa ?? (tls ? tls.ca : null)
   return { urls: [...urls], secret, ca, login: login && { ...login }, name: nameOf(advertise), usesTls }
 }
@@ -72,12 +74,19 @@ function nameOf(advertise = ''): string {
   return url !== null && isOnLoopback(url) ? `${advertise} on ${hostname()}` : advertise || hostname()
 }
 
+/** What two URLs of one client port have in common. */
+function placeOf(text = ''): string | undefined {
+  const url = URL.parse(text)
+  return url?.host.replace(/^localhost\b/, '127.0.0.1').concat(url.pathname.replace(/(\/client)?\/?$/, ''))
+}
+
 function isOnLoopback(url: URL): boolean {
   return isLoopback(url.hostname.replace(/^\[|\]$/g, ''))
 }
 
 function isSecure(text: string, waivesTls: boolean): boolean {
   const [url, got] = [URL.parse(text), shownAddress(String(text))]
+  if (isUrlList(text)) throw invalid(`follow URL: must be one URL; in --follow, a comma separates them, got ${got}`)
   if (url === null || !/^(http|ws)s?:$/.test(url.protocol))
     throw invalid(`follow URL: must be like https://host:7001, got ${got}`)
   if (url.protocol.endsWith('s:')) return true
