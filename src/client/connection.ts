@@ -11,6 +11,7 @@ import {
 } from '../consensus/codec/client.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { encodeGroup } from '../consensus/execution/groups.ts'
+import { unpoolBacklog } from '../consensus/transport/backlog.ts'
 import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../core/base/errors.ts'
 import { frames } from '../core/codec/frame.ts'
 import { ClientHandshake } from './handshake.ts'
@@ -325,6 +326,7 @@ export class Connection {
     const parts = this.#parts
     this.#parts = []
     if (this.#closed) return
+    if (this.#socket.bufferedAmount > 0) unpoolBacklog(this.#socket)
     for (const frame of frames(parts)) this.#socket.send(frame)
   }
 

@@ -1,5 +1,6 @@
 import WebSocket from 'ws'
 import { reasonOf } from '../../core/base/errors.ts'
+import { unpoolBacklog } from './backlog.ts'
 import { AGAIN_MS, Backoff, STABLE_MS } from './backoff.ts'
 import { BulkConnection } from './bulk.ts'
 import { type Dialled, dialPeer, FRAME, greet } from './dial.ts'
@@ -165,6 +166,7 @@ export class Dialler {
     if (byteLength > MAX_FRAME_BYTES)
       return this.#giveUp(link, `outgoing frame of ${byteLength} bytes exceeds the limit`)
     const queuedBytes = link.socket.bufferedAmount + this.bulkInFlight()
+    if (queuedBytes > 0) unpoolBacklog(link.socket)
     return queuedBytes + byteLength > MAX_BACKPRESSURE_BYTES ? this.#giveUp(link, 'send buffer is full') : link
   }
 

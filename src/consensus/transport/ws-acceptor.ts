@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import { TLSSocket } from 'node:tls'
 import { WebSocket, WebSocketServer } from 'ws'
 import { namesHost } from '../tls/host-check.ts'
+import { unpoolBacklog } from './backlog.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from './link-server.ts'
 
 /**
@@ -82,7 +83,9 @@ class WsSocket implements AcceptedSocket {
   send(message: string | Uint8Array): void {
     const socket = this.#socket
     if (socket?.readyState !== WebSocket.OPEN) return
-    if (socket.bufferedAmount + message.length > this.#acceptor.options.maxUnsentBytes) return this.#cutOff()
+    const { bufferedAmount } = socket
+    if (bufferedAmount + message.length > this.#acceptor.options.maxUnsentBytes) return this.#cutOff()
+    if (bufferedAmount > 0) unpoolBacklog(socket)
     socket.send(message, typeof message === 'string' ? TEXT : MESSAGE)
   }
 
@@ -159,9 +162,10 @@ class WsSocket implements AcceptedSocket {
   #pong(data: Buffer): void {
     const socket = this.#socket
     if (socket?.readyState !== WebSocket.OPEN) return
-    if (socket.bufferedAmount === 0) socket.pong(data)
-    else if (++this.#unsentPongs > MAX_UNSENT_PONGS) this.#cutOff()
-    else socket.pong(Buffer.from(data), false, () => this.#unsentPongs--)
+    if (socket.bufferedAmount === 0) return socket.pong(data)
+    if (++this.#unsentPongs > MAX_UNSENT_PONGS) return this.#cutOff()
+    unpoolBacklog(socket)
+    socket.pong(data, false, () => this.#unsentPongs--)
   }
 
   #onError(error: Error & { code?: string }): void {

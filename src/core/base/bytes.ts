@@ -133,6 +133,11 @@ export function transientBuffer(minLength: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(minLength > LARGE_BYTES ? Math.max(minLength, MAPPED_BYTES) : minLength)
 }
 
+/** Copies bytes that have to wait, if they are a small view that would keep a whole pool or slab alive. */
+export function unpooled(bytes: Uint8Array): Uint8Array {
+  return 2 * bytes.length < Math.min(bytes.buffer.byteLength, 256 << 10) ? new Uint8Array(bytes) : bytes
+}
+
 /** Returns the parts in one new array, after `headerBytes` of zeros. */
 export function concatenated(parts: readonly Uint8Array[], headerBytes = 0): Uint8Array {
   const bytes = new Uint8Array(parts.reduce((size, part) => size + part.length, headerBytes))

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { setTimeout as pause } from 'node:timers/promises'
 import type { Account } from '../../consensus/flow/memory-budget.ts'
+import { unpooled } from '../../core/base/bytes.ts'
 import { type CallError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ERROR_MAPPINGS, UNKNOWN_STATUS } from '../outcomes.ts'
 import { CountedRequest, REQUEST_BYTES } from './counted-request.ts'
@@ -36,7 +37,7 @@ const SHORT_BODY_BYTES = 32 << 10
 /** TLS makes an uncounted copy of each write, so a long response is written in slices. */
 const SLICE_BYTES = 256 << 10
 
-const NO_BYTES = Buffer.alloc(0)
+const NO_BYTES: Buffer = Buffer.alloc(0)
 
 const OK = 200
 
@@ -105,26 +106,29 @@ export class HttpReply {
     const tooLarge = () => this.hangUp(ErrorCode.tooLarge, `request body too large: must be at most ${limit} bytes`)
     const announced = Number(request.headers['content-length'] ?? Math.min(limit, SHORT_BODY_BYTES))
     if (announced > limit) return tooLarge()
-    let [body, size] = [NO_BYTES, 0]
+    let [body, size, room] = [NO_BYTES, 0, 0]
     const grow = (bytes: number, then: () => void) => {
       const onGranted = () => {
-        const grown = Buffer.allocUnsafe(bytes)
-        this.#heldBytes += bytes - body.copy(grown)
-        body = grown
+        this.#heldBytes += bytes - room
+        room = bytes
         if (this.hasWaited) request.socket.setTimeout(STALLED_MS)
         then()
       }
-      if (this.connection.account.reserve(bytes - body.length, onGranted, bytes)) onGranted()
+      if (this.connection.account.reserve(bytes - room, onGranted, bytes)) onGranted()
       else this.hasWaited = true
     }
     const onData = (chunk: Buffer) => {
       if (!this.open) return
       if (size + chunk.length > limit) return tooLarge()
-      if (size + chunk.length > body.length) {
+      if (size + chunk.length > room) {
         request.pause().unshift(chunk)
         return grow(limit, () => request.resume())
       }
-      size += chunk.copy(body, size)
+      // Most bodies are one chunk. The others get an allocation outside Node's pool, which a slow upload would retain.
+      if (size > 0 && body.length < room) body = Buffer.allocUnsafeSlow(room).fill(body, 0, size)
+      if (size > 0) chunk.copy(body, size)
+      else body = chunk
+      size += chunk.length
     }
     const onEnd = () => {
       const whole = body.subarray(0, size)
@@ -251,7 +255,8 @@ export class HttpReply {
     const { response } = this
     this.holdOnly(REQUEST_BYTES + bytes.length)
     for (let at = 0; at < bytes.length && !response.destroyed; at += SLICE_BYTES) {
-      if (!response.write(bytes.subarray(at, at + SLICE_BYTES))) await drained(response)
+      const slice = bytes.subarray(at, at + SLICE_BYTES)
+      if (!response.write(response.writableLength > 0 ? unpooled(slice) : slice)) await drained(response)
     }
     this.holdOnly(REQUEST_BYTES)
   }

@@ -25,7 +25,7 @@ import type { GroupResponse, Requests } from '../../consensus/node/base/requests
 import { isFollowRequest } from '../../consensus/node/followers/messages.ts'
 import { acceptedSecrets, onSecretRemoved, type Secrets } from '../../consensus/tls/secrets.ts'
 import type { AcceptedSocket, SocketEvents, SocketOptions } from '../../consensus/transport/link-server.ts'
-import { readU32 } from '../../core/base/bytes.ts'
+import { readU32, unpooled } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { countMessages, frames } from '../../core/codec/frame.ts'
 import { MAX_FRAME_BYTES } from '../../core/codec/primitives/limits.ts'
@@ -531,10 +531,10 @@ export class ClientWebSockets {
   }
 
   #send(connection: ClientConnection): void {
-    const { parts } = connection
+    const { parts, unsent } = connection
     connection.parts = []
     if (connection.socket === null) return
-    for (const frame of frames(parts, FRAME_BYTES)) connection.unsent.push(frame)
+    for (const frame of frames(parts, FRAME_BYTES)) unsent.push(unsent.length > 0 ? unpooled(frame) : frame)
     this.#writeFrames(connection)
   }
 

@@ -19,6 +19,7 @@ import {
 import { HANDSHAKE_TIMEOUT_MS, PING_INTERVAL_MS } from '../../../src/consensus/transport/links.ts'
 import { MAX_BACKPRESSURE_BYTES } from '../../../src/consensus/transport/transport.ts'
 import { WebSocketTransport } from '../../../src/consensus/transport/websocket.ts'
+import { assertRetainsNoPools } from '../../support/pools.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
 import { rejects, throws } from '../../support/throws.ts'
@@ -507,6 +508,26 @@ test('a link behind by more than the limit is closed and dialled again, without 
     assert.equal([seen.downs, seen.drops], [[1], ['link to replica 1 closed: send buffer is full']])
     assert.ok(transport.send(1, frame))
   }))
+
+test('the small frames that wait for a stalled peer keep no pool alive, and arrive intact', async () => {
+  const time = new SimulatedTime()
+  await withDialling(
+    async ({ impostor, seen, transport }) => {
+      const one = impostor(welcoming)
+      await linked(time, seen)
+      const [link, received] = [one.links[0] as WebSocket, [] as string[]]
+      link.pause()
+      // The kernel does not take all of this, and the queue holds the same array several times.
+      const filler = new Uint8Array(1 << 20)
+      for (let count = 0; count < 24; count++) assert.ok(transport.send(1, filler))
+      const indices = await assertRetainsNoPools((index) => assert.ok(transport.send(1, Buffer.from(`${index}`))))
+      link.on('message', (data: Buffer) => data.length < filler.length && received.push(`${data}`)).resume()
+      await until(() => received.length === indices.length, 'all frames')
+      assert.equal(received, indices.map(String))
+    },
+    { schedule: time.schedule },
+  )
+})
 
 test('frames on the main connection do not wait for a bulk connection that is stuck', () =>
   withDialling(async ({ impostor, seen, transport }) => {

@@ -1,10 +1,14 @@
 import type { Writable } from 'node:stream'
+import { unpooled } from '../../../core/base/bytes.ts'
 
 /** The socket gets this much at a time, because what it holds of a shared message counts for each subscriber. */
 const SLICE_BYTES = 256 << 10
 
 /** A buffer of this size is sent as it is. Smaller ones are joined, so that a turn needs few system calls. */
 const LARGE_BYTES = 32 << 10
+
+/** A queued buffer below this size is joined with the next ones, because each allocation takes hundreds of bytes. */
+const TINY_BYTES = 1 << 10
 
 /** The memory of a buffer, without its bytes. */
 const BUFFER_BYTES = 128
@@ -54,6 +58,8 @@ export class Output {
     this.#added = []
     this.#queuedBytes += this.addedBytes
     this.addedBytes = 0
+    const waits = this.#socket.writableLength > 0
+    if (waits && (this.#queue.at(-1)?.length ?? TINY_BYTES) < TINY_BYTES) added.unshift(this.#queue.pop() as Uint8Array)
     for (let at = 0, end = 1; at < added.length; at = end++) {
       const first = added[at] as Uint8Array
       let { length } = first
@@ -62,9 +68,10 @@ export class Output {
           length += (added[end] as Uint8Array).length
         }
       }
-      this.#queue.push(end === at + 1 ? first : this.#join(added.slice(at, end), length))
+      const bytes = end === at + 1 ? first : this.#join(added.slice(at, end), length)
+      this.#queue.push(waits && length < LARGE_BYTES ? unpooled(bytes) : bytes)
     }
-    this.resume()
+    if (!waits || !this.#socket.writableNeedDrain) this.resume()
   }
 
   #join(buffers: readonly Uint8Array[], length: number): Uint8Array {

@@ -1,6 +1,7 @@
 import type { Runtime } from '../../../consensus/base/runtime.ts'
 import type { Account, MemoryBudget } from '../../../consensus/flow/memory-budget.ts'
 import { latin1 } from '../../../core/base/bytes.ts'
+import { Slab } from '../../../core/base/slab.ts'
 import { effortOf, matches } from '../../../store/base/glob.ts'
 import type { ChannelKind } from '../../../store/encoding/message-command.ts'
 import { type RespVersion, RespWriter } from '../../../store/encoding/resp-writer.ts'
@@ -93,13 +94,17 @@ export function bytesOf({ channel, payload, about }: Message<Uint8Array>): numbe
   return 4 * COST_BYTES + channel.length + payload.length + (about?.length ?? 0)
 }
 
+/** The messages that wait share a slab. In Node's pool, each would keep the replies around it alive. */
+const slab = new Slab()
+const asBuffer = ({ buffer, byteOffset, length }: Uint8Array) => Buffer.from(buffer, byteOffset, length)
+
 export function copyOf({ kind, channel: given, payload, about, from, isLogged }: Message<Uint8Array>): Message {
-  const channel = Buffer.from(given)
+  const channel = asBuffer(slab.copy(given))
   return {
     kind,
     channel,
-    payload: typeof payload === 'function' ? payload : Buffer.from(payload),
-    about: about === given ? channel : about && Buffer.from(about),
+    payload: typeof payload === 'function' ? payload : asBuffer(slab.copy(payload)),
+    about: about === given ? channel : about && asBuffer(slab.copy(about)),
     from,
     isLogged,
   }

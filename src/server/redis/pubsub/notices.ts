@@ -199,7 +199,7 @@ export class Notices {
     const word = what.toString()
     this.#listener.heard(from)
     if (word === 'publish') this.#published(from, args)
-    else if (word === 'counts') this.#listener.counted(from, first)
+    else if (word === 'counts') this.#listener.counted(from, new Uint8Array(first))
     else if (word === 'recount') {
       const isNew = first.toString() === 'all'
       if (isNew || Number(first) === this.#replica.id) this.#listener.askedForCounts(from, isNew)

@@ -48,7 +48,7 @@ const MINUS = 0x2d
 const DOLLAR = 0x24
 const ZERO = 0x30
 
-const NOTHING: Buffer = Buffer.alloc(0)
+export const NOTHING: Buffer = Buffer.alloc(0)
 
 /** Input that the parser has not looked at. */
 interface Chunk {
@@ -174,7 +174,7 @@ export class Parser {
 
   /** Arguments that were read stay where they are: only the rest moves. */
   #move(rest: number, more: number): void {
-    const larger = Buffer.allocUnsafe(
+    const larger = Buffer.allocUnsafeSlow(
       this.#isReadingLarge ? this.#length + Math.max(more, CHUNK_BYTES) : 2 * rest + more,
     )
     this.#bytes.copy(larger, 0, this.#at, this.#end)

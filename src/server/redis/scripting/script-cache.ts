@@ -10,7 +10,7 @@ const KEPT_BYTES = 32 << 20
 /** A script in the port's cache. */
 export class CachedScript {
   readonly sha: string
-  /** The SHA-1 in binary. */
+  /** The SHA-1 in binary, outside Node's pool, which it would keep alive. */
   readonly name: Buffer
   readonly text: Uint8Array
   /** The script has the `no-writes` flag. */
@@ -25,7 +25,7 @@ export class CachedScript {
 
   constructor(sha: string, text: Uint8Array) {
     this.sha = sha
-    this.name = Buffer.from(sha, 'hex')
+    this.name = Buffer.alloc(sha.length / 2, sha, 'hex')
     this.text = text
     this.isReadOnly = flagsOf(text)?.includes('no-writes') === true
     this.mayPublish = /publish/i.test(Buffer.from(text).toString('latin1'))

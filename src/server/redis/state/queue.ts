@@ -1,6 +1,6 @@
 import { readU32, writeU32 } from '../../../core/base/bytes.ts'
 import { RedisError } from '../resp/errors.ts'
-import { type Args, COST_BYTES } from '../resp/parser.ts'
+import { type Args, COST_BYTES, NOTHING } from '../resp/parser.ts'
 
 const MAX_BYTES = 16 << 20
 
@@ -24,6 +24,8 @@ export class Queue {
   onlyPublishes = true
   #slot: number | null = null
   #argumentCount = 0
+  /** The rest of the block that small commands share outside the pool. */
+  #free = NOTHING
 
   /**
    * Appends a copy of a command. Throws a `RedisError` if the queue is full.
@@ -35,7 +37,13 @@ export class Queue {
     const bytes = this.bytes + size + COST_BYTES * (keepsArguments ? 1 + args.length : 2)
     if (bytes > MAX_BYTES || this.#argumentCount + args.length > MAX_ARGUMENTS || this.commands.length === MAX_COMMANDS)
       throw new RedisError(`ERR transaction too large: the limit is ${LIMITS}`)
-    const command = Buffer.allocUnsafe(size)
+    let command: Buffer = Buffer.allocUnsafe(size)
+    // A slow transaction would otherwise keep one of Node's pools alive for each command.
+    if (command.buffer !== (this.commands[0] ?? command).buffer) {
+      const block = this.#free.length >= size ? this.#free : Buffer.allocUnsafeSlow(Math.max(size, 1024))
+      command = block.subarray(0, size)
+      this.#free = block.subarray(size)
+    }
     let at = 0
     for (const arg of args) {
       writeU32(command, at, arg.length)
