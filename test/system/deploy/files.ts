@@ -23,8 +23,8 @@ type Servers = readonly { readonly port: number }[]
 export function placed(name: string, servers: Servers, port: number, redisPort: number): string {
   return textOf(name)
     .replace(/10\.0\.0\.(\d):7000/g, (_, number) => `127.0.0.1:${servers[number - 1]?.port}`)
-    .replace(/(bind|listen) :?7000/, `$1 127.0.0.1:${port}`)
-    .replace('bind :6400', `bind 127.0.0.1:${redisPort}`)
+    .replace(/(bind|listen) 127.0.0.1:7000/, `$1 127.0.0.1:${port}`)
+    .replace('bind 127.0.0.1:6400', `bind 127.0.0.1:${redisPort}`)
 }
 
 /** Returns HAProxy's configuration as {@link placed} does, and also with the ports of the Redis servers. */

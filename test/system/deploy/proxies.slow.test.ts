@@ -1,6 +1,7 @@
 import { createSocket } from 'node:dgram'
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
+import { connect } from 'node:net'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import * as assert from 'uvu/assert'
@@ -8,7 +9,7 @@ import { Connection } from '../../../src/client/index.ts'
 import { EpaxosError, ErrorCode } from '../../../src/core/base/errors.ts'
 import { serveClients } from '../../../src/server/http/server.ts'
 import { serveRedis } from '../../../src/server/redis/index.ts'
-import { ask } from '../../server/http/ask.ts'
+import { ask, raw } from '../../server/http/ask.ts'
 import { Client } from '../../server/redis/compatibility/conversation.ts'
 import { Cli, withFolder } from '../../support/cli.ts'
 import { FakeRequests } from '../../support/clusters/fake-requests.ts'
@@ -16,7 +17,8 @@ import { freePorts } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
 import { suite } from '../../support/suite.ts'
 import { HANG_MS, until } from '../../support/until.ts'
-import { placed, placedHaproxy } from './files.ts'
+import { LiveCluster } from '../live/cluster.ts'
+import { placed, placedHaproxy, textOf } from './files.ts'
 
 const test = suite('proxies in front of the replicas, configured as in deploy/')
 
@@ -236,5 +238,75 @@ for (const { program, file, args } of PROXIES) {
     }),
   )
 }
+
+test('both files listen only on loopback, because their clients send the secret in clear', () => {
+  const addresses = PROXIES.flatMap(({ file }) => [...textOf(file).matchAll(/^ *(?:bind|listen) ([^\s;]+)/gm)])
+  assert.equal(
+    addresses.map(([, address]) => address),
+    ['127.0.0.1:7000', '127.0.0.1:6400', '127.0.0.1:7000'],
+  )
+})
+
+/** After this pause, a replica withdraws the writes of closed connections. It is too short for an outage. */
+const PAUSE_MS = 1700
+
+/** The time in that pause at which the clients give up. */
+const GIVE_UP_MS = 700
+
+const put = (key: string) => `PUT /kv/${key} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\nold`
+
+requiring(
+  test,
+  'haproxy',
+  'nginx',
+)('the write of a client that gives up during a pause of its replica does not overwrite a newer one', () =>
+  LiveCluster.use({}, async (cluster) => {
+    const [haproxy = 0, nginx = 0, redis = 0] = await freePorts(3)
+    // Both proxies reach only the first replica.
+    const servers = cluster.ids.map(() => ({ port: Number(new URL(cluster.url(0)).port) }))
+    const redisServers = cluster.ids.map(() => ({ port: cluster.redisPort(0) }))
+    const texts = [placedHaproxy(servers, redisServers, haproxy, redis), placed('nginx.conf', servers, nginx, 0)]
+    const proxies = PROXIES.map(({ program, file, args }, at) => {
+      writeFileSync(join(cluster.folder, file), texts[at] as string)
+      return new Cli(args(cluster.folder, join(cluster.folder, file)), {}, [program])
+    })
+    const routes = [
+      ['haproxy', haproxy, put, /^HTTP\/1.1 204/],
+      ['nginx', nginx, put, /^HTTP\/1.1 204/],
+      ['redis', redis, (key: string) => `set ${key} old\r\n`, /^\+OK/],
+    ] as const
+    try {
+      for (const [name, port, write, done] of routes)
+        await until(async () => done.test(await raw(port, write('first'))), `a write through ${name}`)
+      assert.is(await raw(redis, 'ping\r\n', true), '+PONG\r\n', 'a Redis client may half-close')
+
+      cluster.signal(0, 'SIGSTOP')
+      const pauseEnded = pause(PAUSE_MS)
+      const abandoned = routes.flatMap(([name, port, write]) =>
+        (['destroy', 'resetAndDestroy'] as const).map((close) => {
+          const [key, socket] = [`${name}-${close}`, connect(port, '127.0.0.1')]
+          socket.write(write(key))
+          return pause(GIVE_UP_MS).then(async () => {
+            socket[close]()
+            await until(async () => (await ask(cluster.url(1), 'PUT', `/kv/${key}`, 'new')).status === 204, 'a write')
+            return key
+          })
+        }),
+      )
+      const [keys] = await Promise.all([Promise.all(abandoned), pauseEnded])
+      cluster.signal(0, 'SIGCONT')
+      await until(async () => (await ask(cluster.url(0), 'PUT', '/kv/last', '')).status === 204, 'a later write')
+      await cluster.converged()
+      const values = await Promise.all(keys.map(async (key) => (await ask(cluster.url(0), 'GET', `/kv/${key}`)).text))
+      assert.equal(
+        keys.filter((_, at) => values[at] !== 'new'),
+        [],
+      )
+    } finally {
+      cluster.signal(0, 'SIGCONT')
+      await Promise.all(proxies.map((proxy) => proxy.kill()))
+    }
+  }),
+)
 
 test.run()

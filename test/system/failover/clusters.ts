@@ -121,8 +121,8 @@ export class EpaxosCluster extends Cluster {
   startProxy(): void {
     const plain = readFileSync(join(ROOT, 'deploy/haproxy.cfg'), 'utf8')
       .replace(/10\.0\.0\.(\d)/g, (_, number) => this.hosts[number - 1] as string)
-      .replace('bind :6400', `bind :${this.#proxyPort}`)
-      .replace('bind :7000', `bind :${this.shard?.httpPort ?? 7000}`)
+      .replace('bind 127.0.0.1:6400', `bind 127.0.0.1:${this.#proxyPort}`)
+      .replace('bind 127.0.0.1:7000', `bind 127.0.0.1:${this.shard?.httpPort ?? 7000}`)
     const secure = plain.replace(/, add: (.*)\n(.*)/g, '\n$2 $1').replaceAll('/etc/epaxos/ca.crt', this.ca)
     const file = join(this.folder, `haproxy-${this.#proxyPort}.cfg`)
     writeFileSync(file, this.ca === '' ? plain : secure)
