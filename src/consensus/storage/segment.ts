@@ -13,7 +13,7 @@ import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
-import { sync, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
+import { exists, sync, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
 import {
   decodeSegmentHeader,
   encodeFrame,
@@ -426,10 +426,13 @@ export function* readValues(directory: string, isInUse: boolean): Generator<Numb
 
 /** Removes the files that are not in `segments`: trimmed, unused and unfinished ones. */
 export async function removeOthers(directory: string, segments: readonly Segment[]): Promise<void> {
-  // A start reads the unused ones, so they must leave no gap, and lose their names before their blocks are reused.
-  for (const number of newestFirst(directory).filter((other) => other > (segments.at(-1) as Segment).number)) {
-    await rename(join(directory, `${number}`), join(directory, `${UNFINISHED}${number}`))
+  // A start checks the unused ones, so they must leave no gap, and lose their names before their blocks are reused.
+  for (const number of newestFirst(directory, UNFINISHED)) {
+    if (number <= (segments.at(-1) as Segment).number) break
+    const [path, unfinished] = [join(directory, `${number}`), join(directory, `${UNFINISHED}${number}`)]
+    if (exists(path)) await rename(path, unfinished)
     await syncDirectory(directory)
+    await unlink(unfinished)
   }
   const isOther = (name: string) => !segments.some(({ number }) => name === `${number}`)
   const ours = readdirSync(directory).filter((name) => NAME.test(name) || name.startsWith(UNFINISHED))
@@ -440,9 +443,13 @@ export function hasSegments(directory: string): boolean {
   return newestFirst(directory).length > 0
 }
 
-function newestFirst(directory: string): number[] {
-  const names = readdirSync(directory).filter((name) => NAME.test(name))
-  return names.map(Number).sort((a, b) => b - a)
+/** The numbers of the files, and of those whose name is a number after `prefix`. */
+function newestFirst(directory: string, prefix = ''): number[] {
+  const names = new Set(readdirSync(directory).map((name) => name.replace(prefix, '')))
+  return [...names]
+    .filter((name) => NAME.test(name))
+    .map(Number)
+    .sort((a, b) => b - a)
 }
 
 function trimOf(segments: readonly Segment[]): number {
@@ -451,15 +458,18 @@ function trimOf(segments: readonly Segment[]): number {
 
 /** Every value from `trim` on must be present. So must every file, because a missing one may have held values. */
 function check(directory: string, segments: readonly Segment[], trim: number): void {
+  const missing = (what: string) =>
+    new EpaxosError(ErrorCode.corrupt, `journal ${directory} is corrupt: ${what} is missing`)
   let [file, value] = [segments[0]?.last ? segments[0].number : 1, trim]
   for (const { number, first, next, last } of segments) {
-    const missing = number !== file ? `file ${file}` : last !== null && first > value ? `value ${value}` : null
-    if (missing !== null) {
-      throw new EpaxosError(ErrorCode.corrupt, `journal ${directory} is corrupt: ${missing} is missing`)
-    }
+    if (number !== file) throw missing(`file ${file}`)
+    if (last !== null && first > value) throw missing(`value ${value}`)
     file++
     if (last !== null) value = next
   }
+  // A file is begun only after the previous one exists, so an unfinished one shows that the last one was deleted.
+  const begun = newestFirst(directory, UNFINISHED)
+  for (; file < (begun[0] ?? 0); file++) if (!begun.includes(file)) throw missing(`file ${file}`)
 }
 
 /** Returns null if a running replica has removed the file. */

@@ -178,4 +178,25 @@ test('the power may fail at any removal of an unused or trimmed segment', () =>
     for (const copy of copies) assert.equal(valuesIn(copy).at(-1), VALUES.at(-1))
   }))
 
+test('a removal of unused segments leaves no gap, whichever changes of names reach the disk', () =>
+  withDirectory(async (folder) => {
+    const directory = join(folder, 'journal')
+    await write(directory, VALUES)
+    // An earlier start has renamed the second of three unused segments, and the third was never finished.
+    for (const number of [6, 7]) fs.writeFileSync(join(directory, `.unfinished-${number}`), FOREIGN)
+    const durable = await powerLossesIn(directory, () => write(directory, [], 4))
+    // Each removal may also reach the disk alone, before the earlier ones since the last sync.
+    const early = durable.flatMap((copy, i) => {
+      const later = durable.slice(i).map((other) => fs.readdirSync(other))
+      const next = later.find((names) => names.join() !== later[0]?.join()) ?? []
+      const removed = fs.readdirSync(copy).filter((name) => name.startsWith('.') && !next.includes(name))
+      return removed.map((name) => {
+        fs.cpSync(copy, `${copy}${name}`, { recursive: true, filter: (path) => path !== join(copy, name) })
+        return `${copy}${name}`
+      })
+    })
+    assert.ok(early.length >= 3, `${early.length} removals`)
+    for (const copy of [...durable, ...early]) assert.equal(valuesIn(copy).at(-1), VALUES.at(-1))
+  }))
+
 ext4.run()

@@ -5,10 +5,12 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
+import { UNFINISHED } from '../../../src/consensus/storage/files.ts'
 import { readSegments, readValues, type Segment } from '../../../src/consensus/storage/segment.ts'
 import { type Frame, HEADER_BYTES } from '../../../src/consensus/storage/segment-format.ts'
 import type { EpaxosError } from '../../../src/core/base/errors.ts'
 import { crc32 } from '../../../src/core/codec/frame.ts'
+import { rejects } from '../../support/throws.ts'
 import { some, volume } from '../../support/volumes.ts'
 import { text, watchDurable } from './compliance.ts'
 
@@ -170,6 +172,44 @@ test('a sector of zeros, a file that is cut off, and one that is missing are cor
       if (i < files.length - 1) assert.is(outcomeOf(directory), 'corrupt', `without ${path}`)
       writeFileSync(path, file)
     }
+  }))
+
+/** The names beside file 1, of which those that begin with a dot are unfinished files, and the file that is missed. */
+const BESIDE_UNFINISHED: readonly [names: string[], missing: number | null][] = [
+  [['.3'], 2],
+  [['.3', '.4'], 2],
+  [['2', '.4'], 3],
+  [['2', '.3', '.5'], 4],
+  // A crash leaves these: during a preallocation, during the removal of unused files, and during a repair.
+  [['2', '.3'], null],
+  [['2', '.3', '.4'], null],
+  [['2', '.3-0123456789ab'], null],
+]
+
+for (const [names, missing] of BESIDE_UNFINISHED) {
+  test(`an unfinished file shows whether the last one was deleted: 1 ${names.join(' ')}`, () =>
+    withDirectory(async (directory) => {
+      await write(directory, [[new Uint8Array(1500)], [new Uint8Array(1500)]], 2048)
+      const files = filesOf(directory)
+      const named = (name: string) => [name.replace('.', UNFINISHED), files.get(name) ?? Buffer.alloc(100)] as const
+      put(directory, new Map(['1', ...names].map(named)))
+      if (missing === null) {
+        await write(directory, [[text('next')]], 2048)
+        assert.equal([[...readValues(directory, false)].length, readdirSync(directory)], [3, ['1', '2', '3']])
+        return
+      }
+      const started = FileJournal.open(directory).then((journal) => journal.close())
+      await rejects(started, ['corrupt', new RegExp(`file ${missing} is missing`)])
+      // This is what `epaxos inspect` finds.
+      assert.is(outcomeOf(directory), 'corrupt')
+    }))
+}
+
+test('a journal whose first file is unfinished is new', () =>
+  withDirectory(async (directory) => {
+    writeFileSync(join(directory, `${UNFINISHED}1`), 'half')
+    await write(directory, [[text('one')]], 2048)
+    assert.equal([...readValues(directory, false)], [{ number: 1, value: text('one') }])
   }))
 
 test('trims and cut-offs count only as far as the values reached the disk', () =>
