@@ -136,8 +136,8 @@ export function checkAddressSpace(what: string, freeBytes: number): void {
 }
 
 /**
- * Precedes a transaction with `bytes` of values, and throws ENOSPC if it might not fit. A failed transaction can
- * corrupt the memory of the process, so none is started without enough space.
+ * Precedes a transaction with `bytes` of values, and throws ENOSPC if it might not fit. LMDB reports a partial write as
+ * an I/O error, and a journal can wait for space only before its transaction.
  */
 export function prepareSpace(path: string, bytes: number): void {
   let free = Number.POSITIVE_INFINITY

@@ -31,10 +31,6 @@ const UNFINISHED = '.unfinished-'
  *
  * The caller holds the lock of the data directory (lock.ts).
  *
- * After a failed commit, the replica tries again with a new file, although LMDB may have corrupted memory. Stopping
- * would be worse: members with the same configuration share the cause, and a checkpoint is due again right after a
- * restart, so all would stop for good.
- *
  * @throws EpaxosError `storage` if it cannot be read or created, or `unsupported_platform` if lmdb does not load
  */
 export async function openCheckpoints(directory: string): Promise<CheckpointStore> {

@@ -3,17 +3,19 @@
  * DIRECTORY …`. Reports on stdout, line by line.
  */
 import { closeSync, openSync } from 'node:fs'
-import { open, rm } from 'node:fs/promises'
+import { open, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout as pause } from 'node:timers/promises'
 import { open as openLmdb } from 'lmdb'
 import { createJournal, DataDirectory, openJournal } from '../../../src/consensus/storage/directory.ts'
+import { committed, loadLmdb, openEnvironment, reasonOf } from '../../../src/consensus/storage/environment.ts'
 import { FileJournal } from '../../../src/consensus/storage/file-journal.ts'
 import { InspectedDirectory } from '../../../src/consensus/storage/inspected.ts'
 import type { JournalKind } from '../../../src/consensus/storage/journal.ts'
 import { openCheckpoints } from '../../../src/consensus/storage/lmdb-checkpoints.ts'
 import { DirectoryLock } from '../../../src/consensus/storage/lock.ts'
+import { whyNoSpace } from '../../../src/consensus/storage/space.ts'
 import type { EpaxosError } from '../../../src/core/base/errors.ts'
 import { header, take } from './checkpoint-samples.ts'
 import { failureCompliance, watchDurable } from './compliance.ts'
@@ -135,6 +137,30 @@ const verbs: Record<string, (directory: string, argument: string) => Promise<voi
     const isSame = [...again.scan(1)].every(({ number, value }) => Buffer.from(testValue(number)).equals(value))
     print(`${isSame} ${again.last - last} ${again.first - first}`)
     await again.close()
+  },
+
+  /** Tries 200 commits of LMDB on a full disk, and one with space. Reports the failures and the stored keys. */
+  async 'failed-commits'(directory) {
+    await loadLmdb()
+    const environment = openEnvironment(directory)
+    // LMDB puts positions and sizes into its error message, so they are large.
+    const value = new Uint8Array(1_000_000)
+    const commit = (...keys: number[]) =>
+      committed(
+        environment,
+        keys.map((key) => environment.put(key, value)),
+      )
+    await commit(0, 1, 2, 3, 4, 5, 6, 7, 8, 9)
+    const ballast = join(directory, 'ballast')
+    await writeFile(ballast, new Uint8Array(16 << 20)).catch(() => {})
+    let failures = 0
+    for (let i = 0; i < 200; i++) {
+      if (whyNoSpace(await commit(20, 21, 22).catch(reasonOf)) !== null) failures++
+    }
+    await rm(ballast)
+    await commit(10)
+    print(`${failures} ${[...environment.getKeys()]}`)
+    await environment.close()
   },
 
   /** Takes checkpoints forever, and reports each that is finished. */
