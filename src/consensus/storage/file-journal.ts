@@ -2,7 +2,7 @@ import { dirname, resolve } from 'node:path'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
 import { readable, storageError } from './environment.ts'
-import { makeDirectory, needsFlush, syncDirectory } from './files.ts'
+import { isGone, makeDirectory, needsFlush, syncDirectory } from './files.ts'
 import type { Journal, JournalKind } from './journal.ts'
 import { type Numbered, readSegments, removeOthers, Segment } from './segment.ts'
 import { frameBytes, type JournalGroup, UNIT_BYTES } from './segment-format.ts'
@@ -17,6 +17,9 @@ const GROUP_VALUES = 1000
 /** The retry delay for a write that ran out of disk space or file descriptors. */
 const RETRY_MS = 200
 
+/** For this many retries, a write waits for the repair of a deleted directory. A shutdown must not wait for ever. */
+const MAX_GONE_RETRIES = 300
+
 /**
  * The logic shared by all on-disk journals, independent of the storage format.
  *
@@ -24,8 +27,8 @@ const RETRY_MS = 200
  * one write is in progress at a time, so groups become durable in order. The last value is never removed, so that the
  * numbering continues after a restart.
  *
- * A write that runs out of disk space or file descriptors is retried until it succeeds. Any other failure is fatal to
- * the journal.
+ * A write that runs out of disk space or file descriptors is retried until it succeeds, and one that misses its
+ * directory for a minute. Any other failure is fatal to the journal.
  *
  * The caller holds the lock of the directory (lock.ts).
  */
@@ -34,13 +37,14 @@ export abstract class DiskJournal implements Journal {
   /** The files that are open for writing. The first is currently being written. */
   abstract readonly openFiles: readonly OpenFile[]
   /** The earlier files that a start reads, in order, each with the number after its last value. */
-  abstract readonly closedFiles: readonly { readonly path: string; readonly next: number }[]
+  abstract readonly closedFiles: readonly Pick<Segment, 'path' | 'next' | 'stamp'>[]
   /** Why the journal is waiting for disk space; null if it is not. */
   noSpace: string | null = null
   /** How many values one write may trim. */
   protected readonly trimStep: number = Number.POSITIVE_INFINITY
   #state: 'open' | 'failed' | 'closed' = 'open'
   #isWriting = false
+  #goneRetries = 0
   /** The values after the last durable one. */
   readonly #pending: Uint8Array[] = []
   #durable = 0
@@ -127,7 +131,7 @@ export abstract class DiskJournal implements Journal {
       for (const { value } of readable(this.values(number, number + 1))) return value
     } catch (error) {
       // A deleted file counts as trimmed, so that the replica lives to repair its directory (required-files.ts).
-      if (((error as Error).cause as NodeJS.ErrnoException | undefined)?.code !== 'ENOENT') throw error
+      if (!isGone(error)) throw error
     }
     return null
   }
@@ -167,7 +171,7 @@ export abstract class DiskJournal implements Journal {
 
   /**
    * Restores the {@link openFiles} after their deletion or replacement, before the next write. Resolves when they are
-   * durable; never if the storage fails. Do not call it again before then.
+   * durable or lost again; never if the storage fails. Do not call it again before then.
    */
   rewriteOpenFiles(): Promise<void> {
     return new Promise((resolve) => {
@@ -227,7 +231,8 @@ export abstract class DiskJournal implements Journal {
     try {
       await this.copyOpenFiles()
     } catch (error) {
-      return this.#refused(error, group)
+      // The files stay open, so the next check repeats a repair that another deletion has spoiled.
+      if (!isGone(error)) return this.#refused(error, group)
     }
     this.#onRewritten?.()
     this.#onRewritten = null
@@ -238,6 +243,7 @@ export abstract class DiskJournal implements Journal {
     // This read may throw, and a retry of the group must not count its values twice.
     if (trim > this.#savedTrim) this.#firstOffset = this.offsetOf(trim)
     this.noSpace = null
+    this.#goneRetries = 0
     this.#pending.splice(0, values.length)
     this.#durable += values.length
     for (const { length } of values) this.#durableOffset += length
@@ -253,7 +259,8 @@ export abstract class DiskJournal implements Journal {
   /** A journal that is closing does not retry. */
   #refused(error: unknown, group: JournalGroup): void {
     this.noSpace = whyNoSpace(error)
-    if (this.#closing === null && (this.noSpace !== null || isOutOfDescriptors(error))) {
+    const awaitsRepair = isGone(error) && this.#goneRetries++ < MAX_GONE_RETRIES
+    if (this.#closing === null && (this.noSpace !== null || isOutOfDescriptors(error) || awaitsRepair)) {
       setTimeout(() => this.#write(group), RETRY_MS)
       return
     }

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
-import { mkdirSync, statSync } from 'node:fs'
-import { type FileHandle, open, rename, unlink } from 'node:fs/promises'
+import { type BigIntStats, mkdirSync, statSync } from 'node:fs'
+import { type FileHandle, open, rename, stat, unlink } from 'node:fs/promises'
+import { constants } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 
 /**
@@ -29,6 +30,19 @@ export function exists(path: string): boolean {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
     throw error
   }
+}
+
+/** Whether an error, or its cause, means that a file is gone. LMDB reports the system's number as `code`. */
+export function isGone(error: unknown): boolean {
+  const { code, cause } = error as { code?: unknown; cause?: unknown }
+  return code === 'ENOENT' || code === constants.errno.ENOENT || (cause !== undefined && isGone(cause))
+}
+
+/** Looks up a file by its name. If that leads to another file, such as a partial copy, it throws ENOENT too. */
+export async function statOfSame(path: string, { ino }: BigIntStats): Promise<BigIntStats> {
+  const stats = await stat(path, { bigint: true })
+  if (stats.ino !== ino) throw Object.assign(new Error(`${path} was replaced`), { code: 'ENOENT' })
+  return stats
 }
 
 function isDirectory(path: string): boolean {
@@ -73,17 +87,21 @@ export async function syncDirectory(directory: string): Promise<void> {
 export const UNFINISHED = '.unfinished-'
 
 /** Writes a file atomically: after a crash at any point, it holds either all of `data` or its previous contents. */
-export async function writeAtomically(path: string, data: string | Uint8Array): Promise<void> {
+export function writeAtomically(path: string, data: string | Uint8Array): Promise<void> {
+  return fillAtomically(path, (handle) => handle.writeFile(data).then(() => sync(handle)))
+}
+
+/** Like {@link writeAtomically}, but `fill` writes and syncs the file. Its temporary name ends with `name`. */
+export async function fillAtomically(
+  path: string,
+  fill: (handle: FileHandle, unfinished: string) => Promise<void>,
+  name = `${basename(path)}-${randomBytes(6).toString('hex')}`,
+): Promise<void> {
   const directory = dirname(path)
-  const unfinished = join(directory, `${UNFINISHED}${basename(path)}-${randomBytes(6).toString('hex')}`)
+  const unfinished = join(directory, `${UNFINISHED}${name}`)
   try {
-    const handle = await open(unfinished, 'wx', 0o600)
-    try {
-      await handle.writeFile(data)
-      await sync(handle)
-    } finally {
-      await handle.close()
-    }
+    const handle = await open(unfinished, 'w', 0o600)
+    await fill(handle, unfinished).finally(() => handle.close())
     await rename(unfinished, path)
   } catch (error) {
     await unlink(unfinished).catch(() => {})

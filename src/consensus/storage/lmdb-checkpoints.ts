@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs'
+import { type BigIntStats, existsSync, statSync } from 'node:fs'
 import { readdir, rename, rm } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { RootDatabase } from 'lmdb'
@@ -18,7 +18,7 @@ import {
   reasonOf,
   storageError,
 } from './environment.ts'
-import { exists, makeDirectory, syncDirectory } from './files.ts'
+import { exists, makeDirectory, statOfSame, syncDirectory } from './files.ts'
 import { PENDING_UPGRADE_FILE } from './pending-upgrade.ts'
 
 /** The name prefix of an incomplete checkpoint. */
@@ -65,6 +65,8 @@ class CheckpointDirectories implements RecordFiles {
   readonly #complete: Set<number>
   /** These count as complete only beside a later checkpoint, so that they are removed like other old ones. */
   readonly #inDoubt: number[] = []
+  /** The data file of the unfinished checkpoint. */
+  #created: BigIntStats | undefined
   received: CheckpointOrigin | null
 
   constructor(path: string, names: readonly string[]) {
@@ -93,26 +95,33 @@ class CheckpointDirectories implements RecordFiles {
   #open(name: string, purpose: 'created' | 'opened' | 'received'): RecordFile {
     const path = join(this.#path, name)
     const dataFile = join(path, 'data.mdb')
+    let file: Environment | undefined
     try {
       if (purpose !== 'opened') makeDirectory(path)
       const prepare = purpose === 'opened' ? checkDataFile : recoverDataFile
       if (exists(dataFile)) prepare('checkpoint', dataFile)
       else if (purpose === 'opened') throw new EpaxosError(ErrorCode.corrupt, `${dataFile} is missing`)
-      return new Environment(path)
+      file = new Environment(path)
+      if (purpose === 'created') this.#created = statSync(dataFile, { bigint: true })
+      return file
     } catch (error) {
+      void file?.close()
       throw storageError(`checkpoint ${path} cannot be ${purpose}`, error)
     }
   }
 
   async markComplete(number: number): Promise<void> {
+    let isIntact = false
     try {
       await syncDirectory(this.#unfinished(number))
+      await statOfSame(join(this.#unfinished(number), 'data.mdb'), this.#created as BigIntStats)
+      isIntact = true
       await rename(this.#unfinished(number), this.#finished(number))
       await syncDirectory(this.#path)
       for (const named of [...this.#inDoubt.splice(0), number]) this.#complete.add(named)
     } catch (error) {
       const failure = storageError(`failed to finish checkpoint ${this.#finished(number)}`, error)
-      if (existsSync(this.#unfinished(number))) throw failure
+      if (!isIntact || existsSync(this.#unfinished(number))) throw failure
       this.#inDoubt.push(number)
       throw new CheckpointInDoubt(failure.code, failure.message, { cause: error })
     }

@@ -1,5 +1,5 @@
 import { statSync } from 'node:fs'
-import { open, rename, rm } from 'node:fs/promises'
+import { type FileHandle, open, rename, rm } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { Database, RootDatabase } from 'lmdb'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -17,7 +17,7 @@ import {
   storageError,
 } from './environment.ts'
 import { DiskJournal, failureOf } from './file-journal.ts'
-import { exists, makeDirectory, sync, syncDirectory, UNFINISHED } from './files.ts'
+import { exists, makeDirectory, statOfSame, sync, syncDirectory, UNFINISHED } from './files.ts'
 import type { Numbered } from './segment.ts'
 import type { JournalGroup } from './segment-format.ts'
 import { type OpenFile, openFile } from './space.ts'
@@ -102,7 +102,7 @@ export class LmdbJournal extends DiskJournal {
     this.#path = path
     this.#environment = openEnvironment(path)
     try {
-      this.openFiles = [dataFileIn(path)]
+      this.openFiles = [openFile(join(path, DATA_FILE), statSync(join(path, DATA_FILE), { bigint: true }))]
       // LMDB silently creates an empty database if it does not find the name.
       const databases = this.#stats.entryCount
       this.#values = valuesIn(this.#environment)
@@ -173,25 +173,33 @@ export class LmdbJournal extends DiskJournal {
   }
 
   protected async copyOpenFiles(): Promise<void> {
-    const [path, previous] = [this.#path, this.#environment]
-    const copy = join(path, UNFINISHED + DATA_FILE)
+    const path = this.#path
+    const [copy, dataFile] = [join(path, UNFINISHED + DATA_FILE), join(path, DATA_FILE)]
+    // While the copy is open, no other file can take its inode.
+    let handle: FileHandle | undefined
+    let other: RootDatabase<Uint8Array, number> | undefined
     try {
-      makeDirectory(copy)
-      prepareSpace(path, this.size / 2)
-      await previous.backup(copy, false)
-      const handle = await open(join(copy, DATA_FILE), 'r+')
-      await sync(handle).finally(() => handle.close())
-      await rename(join(copy, DATA_FILE), join(path, DATA_FILE))
-    } finally {
       await rm(copy, { recursive: true, force: true })
+      makeDirectory(copy)
+      const made = statSync(copy, { bigint: true })
+      prepareSpace(path, this.size / 2)
+      // The errors of a backup have no code, so only a lookup tells whether a deletion caused one.
+      await this.#environment.backup(copy, false).finally(() => statOfSame(copy, made))
+      handle = await open(join(copy, DATA_FILE), 'r+')
+      const [written] = await Promise.all([handle.stat({ bigint: true }), statOfSame(copy, made), sync(handle)])
+      await rename(join(copy, DATA_FILE), dataFile)
+      // The lock file describes the previous data file, which stays readable until the copy is open.
+      await rm(join(path, 'lock.mdb'), { force: true })
+      await syncDirectory(path)
+      // LMDB would crash on a partial copy, and would create an empty file in place of a deleted one.
+      await statOfSame(dataFile, written)
+      other = openEnvironment(path)
+      this.openFiles = [openFile(dataFile, await statOfSame(dataFile, written))]
+      this.#values = valuesIn(other)
+      ;[this.#environment, other] = [other, this.#environment]
+    } finally {
+      await Promise.all([handle?.close(), other?.close(), rm(copy, { recursive: true, force: true })])
     }
-    // The lock file describes the previous data file, which stays readable until the copy is open.
-    await rm(join(path, 'lock.mdb'), { force: true })
-    await syncDirectory(path)
-    this.#environment = openEnvironment(path)
-    this.#values = valuesIn(this.#environment)
-    this.openFiles = [dataFileIn(path)]
-    await previous.close()
   }
 
   protected async closeFiles(): Promise<void> {
@@ -265,9 +273,4 @@ export class LmdbJournal extends DiskJournal {
 
 function valuesIn(environment: RootDatabase<Uint8Array, number>): Database<Uint8Array, number> {
   return environment.openDB<Uint8Array, number>('journal', { encoding: 'binary', useVersions: true })
-}
-
-function dataFileIn(directory: string): OpenFile {
-  const path = join(directory, DATA_FILE)
-  return openFile(path, statSync(path, { bigint: true }))
 }

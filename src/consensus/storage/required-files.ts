@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { CheckpointStore } from './checkpoints.ts'
 import type { DataDirectory } from './directory.ts'
 import type { DiskJournal } from './file-journal.ts'
-import { makeDirectory } from './files.ts'
+import { isGone, makeDirectory } from './files.ts'
 import { DATA_FILE } from './lmdb.ts'
 import { LOCK_DIRECTORY } from './lock.ts'
 import { inaccessible, type OpenFile, openFile } from './space.ts'
@@ -20,16 +20,17 @@ export interface RequiredFile {
   readonly open?: OpenFile
   /** Its contents are not in this process, so only a new checkpoint makes up for its loss. */
   readonly needsCheckpoint?: boolean
-  /** For a closed journal file: the number after its last value. */
+  /** For a closed journal file: the number after its last value, and how the journal left it. */
   readonly next?: number
+  readonly stamp?: BigIntStats | undefined
 }
 
 /**
  * The files that the next start needs. Finds those that were deleted or replaced, and repairs the directory.
  *
- * It does not detect a file that is overwritten in place with the same size, or a closed one that is replaced before
- * its first check. The replica stops if the lock is gone too, or if a lost journal file held its only copy of a batch
- * that it has yet to execute.
+ * It does not detect a file that is overwritten in place with the same size, or a complete one that is replaced before
+ * its first check, unless this process wrote it as a journal file. The replica stops if the lock is gone too, or if a
+ * lost journal file held its only copy of a batch that it has yet to execute.
  */
 export class RequiredFiles {
   readonly #directory: DataDirectory
@@ -70,7 +71,7 @@ export class RequiredFiles {
       ...this.#journal.openFiles.map((open) => ({ path: open.path, key: open, open })),
       ...(storedOwner === null ? [] : [{ path: identityPath, key: storedOwner }]),
       ...states.map((path) => ({ path, key: path, needsCheckpoint: true })),
-      ...segments.map(({ path, next }) => ({ path, key: path, needsCheckpoint: true, next })),
+      ...segments.map(({ path, next, stamp }) => ({ path, key: path, needsCheckpoint: true, next, stamp })),
       { path: checkpointsPath, key: null },
     ]
   }
@@ -102,7 +103,7 @@ export class RequiredFiles {
     return missing.filter(({ key }) => keys.has(key))
   }
 
-  #isSame({ path, key, open }: RequiredFile, stats: BigIntStats | null): boolean {
+  #isSame({ path, key, open, stamp }: RequiredFile, stats: BigIntStats | null): boolean {
     if (stats === null) return false
     if (key === null) return stats.isDirectory()
     if (open !== undefined) {
@@ -111,7 +112,7 @@ export class RequiredFiles {
       return inode === open.inode
     }
     // `touch` changes the time of a file, and FUSE may change its inode. A new file can reuse an inode.
-    const { size, mtimeNs, ino, birthtimeNs } = this.#stamps.get(key) ?? stats
+    const { size, mtimeNs, ino, birthtimeNs } = this.#stamps.get(key) ?? stamp ?? stats
     const isSameInode = ino === stats.ino && birthtimeNs === stats.birthtimeNs
     if (size !== stats.size || (mtimeNs !== stats.mtimeNs && !isSameInode)) return false
     this.#stamps.set(key, stats)
@@ -119,7 +120,7 @@ export class RequiredFiles {
   }
 
   /**
-   * Durably restores the subdirectories, the identity and the open journal files.
+   * Durably restores the subdirectories, the identity and the open journal files. They may be lost again meanwhile.
    *
    * @throws EpaxosError `storage` or `disk_full`. Without its lock, the path may lead to another process's directory.
    */
@@ -133,8 +134,13 @@ export class RequiredFiles {
     } catch (error) {
       throw inaccessible((error as Error).message, error)
     }
-    // This also makes the names of the subdirectories durable.
-    await directory.rewriteIdentity()
+    try {
+      // This also makes the names of the subdirectories durable.
+      await directory.rewriteIdentity()
+    } catch (error) {
+      if (isGone(error)) return this.rewrite(missing)
+      throw error
+    }
     if (missing.some(({ open }) => open !== undefined)) await this.#journal.rewriteOpenFiles()
   }
 

@@ -1,4 +1,5 @@
 import {
+  type BigIntStats,
   closeSync,
   fdatasync,
   constants as flags,
@@ -8,12 +9,12 @@ import {
   readSync,
   writev,
 } from 'node:fs'
-import { type FileHandle, open, rename, stat, unlink } from 'node:fs/promises'
+import { type FileHandle, open, rename, unlink } from 'node:fs/promises'
 import { devNull } from 'node:os'
 import { join } from 'node:path'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { isOutOfDescriptors } from '../system/limits.ts'
-import { exists, sync, syncDirectory, UNFINISHED, writeAtomically } from './files.ts'
+import { exists, fillAtomically, statOfSame, sync, syncDirectory, UNFINISHED } from './files.ts'
 import {
   decodeSegmentHeader,
   encodeFrame,
@@ -64,6 +65,8 @@ export class Segment implements SegmentHeader {
   last: Frame | null = null
   /** The length of its file. */
   bytes: number
+  /** The state of its file when this process closed it; undefined until then. */
+  stamp: BigIntStats | undefined
   /** Where the next frame begins. */
   #end = HEADER_BYTES
   /** Per value: its position in the file, and the total size of all earlier values. */
@@ -95,17 +98,16 @@ export class Segment implements SegmentHeader {
     isFlushed: boolean,
     dueBytes = () => 0,
   ): Promise<Segment> {
-    const unfinished = join(directory, `${UNFINISHED}${number}`)
     const segment = new Segment(join(directory, `${number}`), { number, bytes, pattern: new FillPattern() })
-    try {
-      await segment.#preallocate(unfinished, dueBytes)
-      await segment.#open(unfinished, isFlushed)
+    const fill = async (handle: FileHandle, unfinished: string) => {
+      await segment.#preallocate(handle, dueBytes)
+      await segment.open(isFlushed, unfinished, handle)
       await segment.#put(encodeSegmentHeader(segment), 0)
-      await rename(unfinished, segment.path)
-      await syncDirectory(directory)
+    }
+    try {
+      await fillAtomically(segment.path, fill, `${number}`)
     } catch (error) {
       await segment.close()
-      await unlink(unfinished).catch(() => {})
       throw error
     }
     return segment
@@ -225,24 +227,30 @@ export class Segment implements SegmentHeader {
     return bytes
   }
 
-  /** Opens an existing segment for writing. For `isFlushed`, see {@link create}. */
-  async open(isFlushed: boolean): Promise<void> {
-    await this.#open(this.path, isFlushed)
-  }
-
-  async #open(path: string, isFlushed: boolean): Promise<void> {
+  /**
+   * Opens an existing file for writing, instead of the one that was open. For `isFlushed`, see {@link create}.
+   *
+   * @param written the handle that has filled the file; ENOENT is thrown if the path leads to another file by now
+   */
+  async open(isFlushed: boolean, path = this.path, written?: FileHandle): Promise<void> {
     this.#isFlushed = isFlushed
     keepSpare()
-    this.#handle = await open(path, SYNCHRONOUS)
-    this.#file = openFile(this.path, await stat(path, { bigint: true }))
+    let other: FileHandle | null = await open(path, SYNCHRONOUS)
+    try {
+      this.#file = openFile(this.path, await statOfSame(path, await (written ?? other).stat({ bigint: true })))
+      ;[this.#handle, other] = [other, this.#handle]
+    } finally {
+      await other?.close()
+    }
   }
 
   /** Copies the open file to its path, which may have been deleted or replaced, and continues in the copy. */
-  async rewrite(): Promise<void> {
-    const handle = this.#handle as FileHandle
-    await writeAtomically(this.path, this.#read(0, this.bytes))
-    await this.open(this.#isFlushed)
-    await handle.close()
+  rewrite(): Promise<void> {
+    return fillAtomically(this.path, async (handle, unfinished) => {
+      await handle.writeFile(this.#read(0, this.bytes))
+      await sync(handle)
+      await this.open(this.#isFlushed, unfinished, handle)
+    })
   }
 
   /**
@@ -284,22 +292,17 @@ export class Segment implements SegmentHeader {
     return this.#end + bytes <= this.bytes
   }
 
-  /** Creates the file, durably filled with the pattern. */
-  async #preallocate(path: string, dueBytes: () => number): Promise<void> {
+  /** Durably fills a new file with the pattern. */
+  async #preallocate(handle: FileHandle, dueBytes: () => number): Promise<void> {
     const free = Buffer.alloc(Math.min(FILL_BYTES, this.bytes), this.pattern.bytes)
-    const handle = await open(path, 'w', 0o600)
-    try {
-      for (let at = 0; at < this.bytes;) {
-        const length = Math.min(
-          at + FOLIO_BYTES < dueBytes() ? FILL_BYTES - (at % FILL_BYTES) : FOLIO_BYTES,
-          this.bytes - at,
-        )
-        await writeAll(handle, free.subarray(0, length), at)
-        at += length
-        if (at % FILL_BYTES === 0 || at === this.bytes) await sync(handle)
-      }
-    } finally {
-      await handle.close()
+    for (let at = 0; at < this.bytes;) {
+      const length = Math.min(
+        at + FOLIO_BYTES < dueBytes() ? FILL_BYTES - (at % FILL_BYTES) : FOLIO_BYTES,
+        this.bytes - at,
+      )
+      await writeAll(handle, free.subarray(0, length), at)
+      at += length
+      if (at % FILL_BYTES === 0 || at === this.bytes) await sync(handle)
     }
   }
 
@@ -337,6 +340,7 @@ export class Segment implements SegmentHeader {
     const handle = this.#handle
     // From now on, reads must open their own descriptor.
     this.#handle = null
+    this.stamp ??= await handle?.stat({ bigint: true }).catch(() => undefined)
     await handle?.close().catch(() => {})
   }
 

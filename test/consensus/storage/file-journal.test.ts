@@ -24,7 +24,10 @@ for (const [name, options] of LAYOUTS) {
       return {
         open: () => FileJournal.open(directory, options),
         // The next segment cannot be made.
-        breakDisk: () => rmSync(directory, { recursive: true }),
+        breakDisk: () => {
+          rmSync(directory, { recursive: true })
+          writeFileSync(directory, '')
+        },
         remove: () => rm(directory, { recursive: true, force: true }),
       }
     },

@@ -7,7 +7,7 @@ import type { NodeState } from './node-state.ts'
 /** How often a replica that is in no cluster checks its files. A member does so with each check of its disk space. */
 const LEARNER_CHECK_MS = 1000
 
-/** The replica stops after this many failed checkpoints in a row. The deletion itself may have spoiled the first. */
+/** The replica stops after this many failed checkpoints since the last deletion, which may have spoiled the first. */
 const MAX_FAILURES = 3
 
 /** After a lack of space it tries this often, because its stop would lose the state that only its memory has. */
@@ -61,20 +61,22 @@ export class FileWatch {
     this.#stopTimer()
   }
 
-  /** Stops, checks every file once more, and tries once to repair them. The member must still run. Never rejects. */
+  /** Stops, checks every file once more, and repairs them. The member must still run. Never rejects. */
   async finish(): Promise<void> {
     const { files, logger } = this.#options
     this.stop()
     await this.#checking
     await this.#checkpointing
     try {
-      const missing = await files.missing(true)
-      if (missing[0] !== undefined) {
+      for (let attempt = 1; ; attempt++) {
+        const missing = await files.missing(true)
+        if (missing[0] === undefined) return this.#endRepair()
+        if (attempt > MAX_FAILURES) throw new Error(`${missing[0].path} is still missing`)
         this.#beginRepair(missing[0])
         await files.rewrite(missing)
-        if (missing.some(({ needsCheckpoint }) => needsCheckpoint)) await this.#supersede(missing)
+        if (!missing.some(({ needsCheckpoint }) => needsCheckpoint)) continue
+        await this.#supersede(missing).catch((error) => attempt < MAX_FAILURES || Promise.reject(error))
       }
-      this.#endRepair()
     } catch (error) {
       logger.error({ error: (error as Error).message }, 'failed to repair the data directory')
     }
@@ -108,7 +110,10 @@ export class FileWatch {
     if (this.#isStopped) return
     if (missing[0] === undefined) return this.#endRepair()
     const isNew = this.#beginRepair(missing[0])
-    if (isNew || missing.some(({ needsCheckpoint }) => !needsCheckpoint)) await files.rewrite(missing)
+    if (isNew || missing.some(({ needsCheckpoint }) => !needsCheckpoint)) {
+      this.#failures = 0
+      await files.rewrite(missing)
+    }
     // Clients wait for the check that ends the repair.
     if (!missing.some(({ needsCheckpoint }) => needsCheckpoint)) return isNew ? this.#check() : undefined
     if (!mayCheckpoint || node.member?.state.isRunning !== true || node.member.checkpointer === null) return

@@ -1,6 +1,6 @@
 /** Files of a running replica are deleted or replaced. A copy of its directory stands for what kill -9 would leave. */
 import { cpSync, readdirSync, renameSync, rmSync, statSync, truncateSync, utimesSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import * as assert from 'uvu/assert'
 import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
@@ -9,6 +9,8 @@ import { type GroupResponse, requestsOf } from '../../../../src/consensus/node/b
 import { Checkpointer } from '../../../../src/consensus/node/checkpoints/checkpointer.ts'
 import type { ReplicaOptions } from '../../../../src/consensus/node/options.ts'
 import { Replica } from '../../../../src/consensus/node/replica.ts'
+import type { CheckpointStore } from '../../../../src/consensus/storage/checkpoints.ts'
+import { DiskJournal } from '../../../../src/consensus/storage/file-journal.ts'
 import { JOURNAL_KINDS, type JournalKind } from '../../../../src/consensus/storage/journal.ts'
 import { RequiredFiles } from '../../../../src/consensus/storage/required-files.ts'
 import { DiskSpace } from '../../../../src/consensus/storage/space.ts'
@@ -100,10 +102,12 @@ class Subject {
 
 /** The number of finished checks, by data directory. */
 const checks = new Map<string, number>()
+const stores = new Map<string, CheckpointStore>()
 const { missing } = RequiredFiles.prototype
 const { of } = RequiredFiles
-RequiredFiles.of = async (directory, ...others) => {
-  const files = await of(directory, ...others)
+RequiredFiles.of = async (directory, journal, store) => {
+  const files = await of(directory, journal, store)
+  stores.set(directory.path, store)
   files.missing = (checksAll) =>
     missing.call(files, checksAll).finally(() => checks.set(directory.path, checksOf(directory.path) + 1))
   return files
@@ -128,7 +132,7 @@ Checkpointer.prototype.repair = function () {
   return repaired
 }
 
-/** Waits for a whole check. A closed file is recognized as replaced only if a check has seen it before. */
+/** Waits for a whole check. A checkpoint is recognized as replaced only if a check has seen it before. */
 function checked(subject: Subject, data: string): Promise<void> {
   const before = checksOf(data)
   return subject.writeUntil(() => checksOf(data) > before + 1, 'a check of the files')
@@ -254,6 +258,58 @@ for (const name of ['identity.json', 'journal/1', 'journal/3', 'checkpoints/1'])
       await subject.replica.close()
       assert.ok(subject.isRepaired)
       await assertRestartsWith(subject.acknowledged, data)
+    }))
+}
+
+/** By journal directory: what happens when a repair has made the directory, and is about to copy the open files. */
+const beforeCopy = new Map<string, () => void>()
+const { rewriteOpenFiles } = DiskJournal.prototype
+DiskJournal.prototype.rewriteOpenFiles = function () {
+  beforeCopy.get(dirname(this.openFiles[0]?.path ?? ''))?.()
+  return rewriteOpenFiles.call(this)
+}
+
+for (const when of ['while it runs', 'during its shutdown']) {
+  test(`the journal is deleted again during its repair: ${when}`, () =>
+    withSingle({}, async (subject, data) => {
+      await fill(subject, data, 'file', true)
+      const journal = join(data, 'journal')
+      beforeCopy.set(journal, () => beforeCopy.delete(journal) && remove(journal))
+      remove(journal)
+      if (when === 'while it runs') await subject.writeUntil(() => subject.isRepaired, 'the repair')
+      else await subject.replica.close()
+      assert.equal([subject.isRepaired, beforeCopy.has(journal)], [true, false])
+      await assertRestartsWith(subject.acknowledged, copyOf(data))
+    }))
+}
+
+test('a shutdown does not report a repair if the journal is deleted each time', () =>
+  withSingle({}, async (subject, data) => {
+    await subject.write(SMALL)
+    const journal = join(data, 'journal')
+    beforeCopy.set(journal, () => remove(journal))
+    remove(journal)
+    await subject.replica.close()
+    assert.equal([subject.isRepaired, subject.log.includes('failed to repair the data directory')], [false, true])
+  }))
+
+for (const [when, deletions] of Object.entries({ 'while it runs': 3, 'during its shutdown': 1 })) {
+  test(`the checkpoints are deleted again during their repair: ${when}`, () =>
+    withSingle({}, async (subject, data) => {
+      await fill(subject, data, 'file', true)
+      const store = stores.get(data) as CheckpointStore
+      const { begin } = store
+      let begun = 0
+      store.begin = (header) => {
+        const writer = begin.call(store, header)
+        if (++begun <= deletions) remove(join(data, 'checkpoints'))
+        return writer
+      }
+      remove(join(data, 'checkpoints'))
+      if (when === 'while it runs') await until(() => subject.isRepaired, 'the repair', 60_000)
+      else await subject.replica.close()
+      assert.ok(subject.isRepaired && begun > deletions, `${begun} checkpoints`)
+      await assertRestartsWith(subject.acknowledged, copyOf(data))
     }))
 }
 
