@@ -1,6 +1,7 @@
 import type { Clock } from '../consensus/base/clock.ts'
 import { decodeToken } from '../consensus/codec/token.ts'
 import type { Budget } from '../consensus/execution/batch-execution.ts'
+import { GroupReader } from '../consensus/execution/group-reader.ts'
 import { GROUP_COUNT_AT } from '../consensus/execution/groups.ts'
 import { isWatch } from '../consensus/execution/watch.ts'
 import type { NotReady } from '../consensus/node/base/not-ready.ts'
@@ -58,6 +59,7 @@ export class FollowerRequests {
   readonly #expiries: Expiries
   readonly #listings: ListingExpiries
   readonly #staleReads: StaleReads
+  readonly #group = new GroupReader()
   readonly #reads: Reads
   readonly #budget: Budget
   /** The `min` reads that wait for the state. */
@@ -144,14 +146,17 @@ export class FollowerRequests {
     return this.#expiries.mayBeDue(group, undefined, Math.ceil(ageMs))
   }
 
-  #forward(group: Uint8Array, mode: ReadMode, respond: Respond, { login, stream, onlyReads }: Requester): void {
+  #forward(group: Uint8Array, mode: ReadMode, respond: Respond, requester: Requester): void {
     const { relay, machine, refusal } = this.#options
+    const { login, stream, onlyReads, account } = requester
     if (login === undefined) throw refusal('this request')
     if (onlyReads === true) assertOnlyReads(group, machine)
     // Only the log keeps the order of several reads for a remote client.
     const isQuorumRead = mode === 'linearizable' || (mode !== 'log' && readU32(group, GROUP_COUNT_AT) === 1)
     const consistency = isQuorumRead ? 'linearizable' : 'log'
-    relay.forward(group, { consistency, ordered: stream === 'session' }, login, respond)
+    this.#group.reopen(group, 0)
+    const needsResults = mode === 'log' && account !== undefined && !this.#group.hasSession
+    relay.forward(group, { consistency, ordered: stream === 'session' }, login, respond, needsResults)
   }
 
   /** See `Replica.readStale`. */

@@ -49,6 +49,7 @@ interface Channel {
 interface Forwarded {
   readonly respond: Respond
   readonly deadlineMs: number
+  readonly needsResults: boolean
   readonly channel: Channel
   /** The size of its group, and of its results once they have arrived. */
   bytes: number
@@ -90,15 +91,20 @@ export class Relay {
     return this.#verdicts.get(secret)
   }
 
-  /** Copies the group. Throws an `EpaxosError` if it is refused at once; otherwise `respond` is called once, later. */
-  forward(group: Uint8Array, asked: RequestOptions, login: Login, respond: Respond): void {
+  /**
+   * Copies the group. Throws an `EpaxosError` if it is refused at once; otherwise `respond` is called once, later.
+   *
+   * @param needsResults no retry could get its results, so it does not time out while its link is open
+   */
+  forward(group: Uint8Array, asked: RequestOptions, login: Login, respond: Respond, needsResults = false): void {
     const { clock, requestTimeoutMs, failed } = this.#options
     if (this.#requests.size >= MAX_REQUESTS || this.#bytes + group.length > MAX_BYTES)
       throw new EpaxosError(ErrorCode.busy, 'too many requests are being forwarded to a member')
     const channel = this.#channelOf(login)
     if (channel.refusal !== null) throw channel.refusal
     channel.usedMs = clock.now()
-    const request = { respond, deadlineMs: channel.usedMs + requestTimeoutMs, channel, bytes: group.length, done: null }
+    const deadlineMs = channel.usedMs + requestTimeoutMs
+    const request = { respond, deadlineMs, needsResults, channel, bytes: group.length, done: null }
     const onResponse = guarded(failed, (response: ConnectionResponse) => this.#onResponse(request, response))
     const send = (bytes: Uint8Array) => {
       channel.link?.send(bytes, onResponse, { ...asked, tokens: true })
@@ -201,7 +207,8 @@ export class Relay {
     const { replicator, secret } = this.#options
     for (const request of this.#requests) {
       if (nowMs < request.deadlineMs) break
-      this.#giveUp(request, overdue())
+      if (request.needsResults && request.channel.link?.closed === false) request.channel.usedMs = nowMs
+      else this.#giveUp(request, overdue())
     }
     const secrets: readonly object[] = acceptedSecrets(secret)
     for (const [id, { url, link, refusal, usedMs }] of this.#channels) {

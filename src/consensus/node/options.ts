@@ -93,7 +93,10 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> ext
    * with `false`, which is for a trusted network. Replicas of an existing cluster without TLS need neither.
    */
   readonly tls?: TlsFiles | false
-  /** The time in ms after which a pending command fails with outcome `unknown`. Default 2000. */
+  /**
+   * The time in ms after which a pending command fails with outcome `unknown`. Default 2000. A remote client's write
+   * without a session waits longer while the replica is ready.
+   */
   readonly requestTimeoutMs?: number
   /**
    * The work in ms that one command may do, if this replica accepts it and the machine observes `result.allowance`.

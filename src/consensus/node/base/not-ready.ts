@@ -37,6 +37,11 @@ export const LAGGING: NotReady = {
   text: 'lagging: execution does not keep up with a majority of the members',
 }
 
+/** Whether a replica is not ready because it cannot commit. If that lasts for a second, an outage begins. */
+export function isCutOff(reason: NotReady | null | undefined): reason is NotReady {
+  return reason?.kind === 'no quorum' || reason?.kind === 'disk hung'
+}
+
 /** Whether a replica that is not ready for this reason can still propose and execute, if only slowly. */
 export function canPropose({ kind }: NotReady): boolean {
   return kind === 'lagging' || kind === 'catching up' || kind === 'undersized' || kind === 'repairing'

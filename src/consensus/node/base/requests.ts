@@ -58,6 +58,8 @@ export type GroupResponse =
       readonly onSettled?: (listener: Respond) => void
       /** The outcome is unknown, but the group has either executed on other replicas or never will. */
       readonly isSettled?: boolean
+      /** The group was refused because it has waited for too long, so a port must not send it again. */
+      readonly isFinal?: boolean
     }
 
 /** `from` is a member id. `ageMs` is how long the notice has waited at its sender and at relays, without transit. */
@@ -84,8 +86,15 @@ export function whenSettled(response: GroupResponse, listener: Respond): void {
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
-  /** The client's part of the memory budget. Its large replies are built in its turn, and not once it is closed. */
+  /**
+   * The client's part of the memory budget. Its large replies are built in its turn, and not once it is closed. Its
+   * writes outside a session do not time out while the replica is ready, because no retry could get their results.
+   */
   readonly account?: Account
+  /** Whether the port undoes the group if the client gets no results, so that it may time out like a read. */
+  readonly putsBack?: boolean
+  /** When the group arrived, in ms, if it may have waited in the port or is sent again. By default it is new. */
+  readonly arrivedMs?: number | undefined
   /**
    * Who waits for the group, if not a remote client (architecture.md, Outages). The embedding `application` cannot fail
    * over, so it keeps waiting while the replica is cut off. What the `replica` itself sends is never withdrawn.

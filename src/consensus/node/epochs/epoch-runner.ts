@@ -25,6 +25,7 @@ import { inSlices } from '../checkpoints/slices.ts'
 import { ChangeWait } from '../clients/change-wait.ts'
 import { ClientRequests } from '../clients/client-requests.ts'
 import { MemoryLimit } from '../clients/writes/groups/memory-limit.ts'
+import { NewerWrites } from '../clients/writes/groups/newer-writes.ts'
 import { FollowerFeed } from '../followers/follower-feed.ts'
 import { BootstrapGuard } from '../identity/bootstrap-guard.ts'
 import { assertOwnDirectory } from '../identity/own-directory.ts'
@@ -105,6 +106,7 @@ export class EpochRunner {
       notices: new NoticeExchange({ clock, shares, lost: (...loss) => listeners.noticeLoss.emit(...loss) }),
       observers: new InstanceObservers(node),
       lagHistory: new LagHistory(),
+      newerWrites: new NewerWrites(machine, options.requestTimeoutMs),
       drain: new Drain(),
       shares,
       listeners,

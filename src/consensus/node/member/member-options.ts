@@ -24,6 +24,7 @@ import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
 import { WIDE_WINDOWS } from '../clients/writes/batches/pacer.ts'
 import type { MemoryLimit } from '../clients/writes/groups/memory-limit.ts'
+import type { NewerWrites } from '../clients/writes/groups/newer-writes.ts'
 import type { FollowerFeed } from '../followers/follower-feed.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
 import type { WorkCredit } from '../limits/work-credit.ts'
@@ -92,6 +93,7 @@ export interface SharedParts {
   readonly shares: ClusterShares
   readonly memoryBudget: MemoryBudget
   readonly lagHistory: LagHistory
+  readonly newerWrites: NewerWrites
   readonly observers: InstanceObservers
   readonly notices: NoticeExchange
   readonly drain: Drain

@@ -23,6 +23,9 @@ import type { Requesters } from './requesters.ts'
 /** The limit on a subscriber's unread messages; beyond it, the subscriber is disconnected, as in Redis. */
 const MAX_PUSHED_BYTES = 32 << 20
 
+/** The client of this much waiting input expects it to take long, so its writes age only once they are submitted. */
+const BULK_BYTES = 4 << 10
+
 /** How often a paused socket is probed. */
 const PROBE_MS = 1000
 
@@ -130,6 +133,7 @@ export class RedisConnection implements Wire {
       this.session.lastMs = this.#runtime.now()
       this.#account.flow.received(chunk.length)
       this.#parser.push(chunk)
+      this.#pipeline.inputMs = this.#parser.waiting < BULK_BYTES ? this.session.lastMs : undefined
       this.#advance()
     })
     socket.on('drain', () => {

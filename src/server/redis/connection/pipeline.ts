@@ -13,7 +13,7 @@ import { type FollowUp, PlanGroup } from '../planning/group.ts'
 import { Flight, retained, UndeliveredPops } from './flight.ts'
 import type { LastMessages } from './last-messages.ts'
 import { bytesOf, PendingPlans } from './pending-plans.ts'
-import { Retries } from './retries.ts'
+import { RETRY_MS, Retries } from './retries.ts'
 
 /** No group is added while this much is in flight. */
 const MAX_GROUPS = 1024
@@ -61,6 +61,8 @@ export class Pipeline {
   readonly retries: Retries
   /** Set when the replica gives up its clients. The flights then wait for their final responses. */
   isSettling = false
+  /** When the unparsed input arrived, in ms; undefined if its wait does not count as that of a write. */
+  inputMs: number | undefined
   readonly #port: Pick<Port, 'replica' | 'runtime'>
   readonly #account: Account
   readonly #listener: PipelineListener
@@ -84,6 +86,8 @@ export class Pipeline {
   #isDraining = false
   /** The next group repeats reads. If their results or their work were too `large`, it may have to do so again. */
   #repeats: 'late' | 'large' | null = null
+  /** How long the plans that are pending again have waited, in ms, apart from their wait for a quantum. */
+  #resentAgeMs = 0
   /** The groups of writes that were reported as unknown, and may still execute. */
   #unsettled = 0
   #lastMessages: LastMessages | null = null
@@ -202,7 +206,12 @@ export class Pipeline {
   }
 
   #send(flight: Flight, { acceptsLargeReplies, credit }: Requester): void {
-    const [{ group }, { replica }] = [flight, this.#port]
+    const [{ group }, { replica, runtime }] = [flight, this.#port]
+    // A command that runs alone, such as a blocking one, may take any time by design, and delay those behind it.
+    const isAlone = group.plans[0]?.isAlone === true
+    const nowMs = runtime.now()
+    flight.arrivedMs = isAlone ? nowMs : Math.min(nowMs - this.#resentAgeMs, this.inputMs ?? nowMs)
+    if (isAlone || (this.#resentAgeMs > 0 && this.pending.isEmpty)) this.#resentAgeMs = 0
     flight.isQuorumRead = this.#stream === null && !group.needsLog
     this.#flights.push(flight)
     this.#count(flight, 1)
@@ -214,8 +223,16 @@ export class Pipeline {
     } else {
       const respond = (response: GroupResponse | null) => this.#onResponse(flight, response)
       const added = this.#stream?.add(group.commands.length, respond)
-      const [{ profiles }, account] = [group, this.#account]
-      const requester = { acceptsLargeReplies, account, credit, stream: added?.place, signal: this.#signal, profiles }
+      const requester: Requester = {
+        acceptsLargeReplies,
+        account: this.#account,
+        credit,
+        stream: added?.place,
+        signal: this.#signal,
+        profiles: group.profiles,
+        putsBack: group.hasPops && group.onlyPops,
+        arrivedMs: flight.arrivedMs,
+      }
       group.submit(replica, requester, (added?.respond as typeof respond | undefined) ?? respond)
     }
   }
@@ -232,7 +249,7 @@ export class Pipeline {
 
   #onResponse(flight: Flight, response: GroupResponse | null): void {
     if (flight.isRecalled) return
-    if (response?.outcome === 'unknown' && response.onSettled !== undefined && this.#awaitsOutcome(flight))
+    if (response?.outcome === 'unknown' && response.onSettled !== undefined && this.isSettling)
       return response.onSettled((last) => this.#onResponse(flight, last))
     const isImmediate = flight === this.first && this.#listener.repliesAtOnce(flight.group)
     flight.response = isImmediate || response === null ? response : retained(response)
@@ -242,7 +259,7 @@ export class Pipeline {
     }
     if (this.#signal.aborted) return this.#settleUnreplied(flight)
     if (response?.outcome === 'refused' && response.code === ErrorCode.busy && flight.group.writes) {
-      flight.isRetried = this.retries.refused(flight.group)
+      flight.isRetried = response.isFinal !== true && this.retries.refused(flight.group)
     } else if (response?.outcome === 'refused' && response.code === ErrorCode.notReady) {
       flight.isRetried = this.awaitsEpoch && response.notReady !== 'paused'
     } else if (this.retries.hasRefusals && response?.outcome === 'done' && flight.group.writes) {
@@ -259,11 +276,6 @@ export class Pipeline {
     const { length } = flight.group.plans
     this.#usualBytes += (bytes - length * this.#usualBytes) / Math.max(length, AVERAGED_PLANS)
     this.#listener.responded(flight)
-  }
-
-  /** Whether the client waits for the final response, instead of learning that the outcome is unknown. */
-  #awaitsOutcome({ group }: Flight): boolean {
-    return this.isSettling || (this.#port.replica.notReady === null && group.plans.some(({ consumes }) => consumes))
   }
 
   #onSettled(flight: Flight, response: GroupResponse): void {
@@ -297,6 +309,7 @@ export class Pipeline {
     const flight = this.#flights.shift() as Flight
     const { group, response, isQuorumRead } = flight
     this.#count(flight, -1)
+    if (group.plans[0]?.isAlone === true) this.inputMs = undefined
     if (response?.outcome === 'unknown') {
       this.#undelivered.add(flight)
       this.#settleUnreplied(flight)
@@ -317,7 +330,8 @@ export class Pipeline {
   }
 
   /** The later flights only read, or wait in their stream for a number that will not run. So none has an effect. */
-  #followUp({ group, resultBytes, isQuorumRead }: Flight, { plans, reason }: FollowUp): void {
+  #followUp({ group, resultBytes, isQuorumRead, arrivedMs }: Flight, { plans, reason }: FollowUp): void {
+    this.#resentAgeMs = this.#port.runtime.now() - arrivedMs + (this.retries.isPaused ? RETRY_MS : 0)
     for (const plan of group.plans.slice(0, -plans.length)) this.pending.credit.completed(bytesOf(plan))
     this.#recallAll()
     this.pending.prepend(plans, group.principal, true)

@@ -45,8 +45,6 @@ export interface Declaration {
   readonly since?: number
   readonly blocks?: Blocking
   readonly pops?: Pop
-  /** What the command takes exists only in its reply afterwards, and cannot be put back like {@link pops}. */
-  readonly consumes?: boolean
   /** The handler may call `CommandContext.drawTime`. */
   readonly drawsTime?: boolean
   /** Restricts the flag `deletes` to some calls, because the others can cost more than writing their data did. */
@@ -78,7 +76,6 @@ export class CommandDefinition {
   readonly since: number
   readonly blocks: Blocking | null
   readonly pops: Pop | null
-  readonly consumes: boolean
   readonly drawsTime: boolean
   readonly opcode: Declaration['opcode']
   readonly run: Declaration['run']
@@ -102,7 +99,6 @@ export class CommandDefinition {
     this.since = since
     this.blocks = blocks ?? null
     this.pops = pops ?? null
-    this.consumes = declaration.consumes ?? false
     this.drawsTime = declaration.drawsTime ?? false
     this.deletesIf = deletesIf
     this.countsHitsIf = countsHitsIf

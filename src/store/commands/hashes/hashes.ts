@@ -199,7 +199,6 @@ export const HASHES: Declarations = {
     spec: [-5, writes(1), 'write fast'],
     help: ['key FIELDS numfields field [field …]', 'Deletes fields, and returns their values.'],
     event: 'hdel',
-    consumes: true,
     run: (context) => {
       const hash = context.find(context.keys[0], 'hash')
       const fields = fieldsOf(context, 0)

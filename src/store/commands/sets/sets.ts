@@ -89,7 +89,6 @@ export const SETS: Declarations = {
     spec: [-2, writes(1), 'write fast'],
     help: ['key [count]', 'Removes and returns random members.'],
     event: 'spop',
-    consumes: true,
     run: (context) => {
       const { out, args } = context
       const count = args.length > 0 ? context.count(0, 0, 'ERR value is out of range, must be positive') : null

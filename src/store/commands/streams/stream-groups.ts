@@ -101,7 +101,6 @@ export const STREAM_GROUPS: Declarations = {
     ],
     event: null,
     blocks: { type: 'stream', hasGroup: true },
-    consumes: true,
     countsHitsIf: () => true,
     run: read,
   },

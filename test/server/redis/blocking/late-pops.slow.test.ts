@@ -78,21 +78,26 @@ for (const apartMs of [1, 30]) {
   test(`what cannot be put back is delivered late instead of timing out, with members ${apartMs} ms apart`, () =>
     withSites(async ({ sites: [site], addedSyncMs }) => {
       const writes = 'SADD set a; SET text a; HSET hash f a; RPUSH list a; XADD s 1-1 f a; XGROUP CREATE s g 0'
-      await site.redis().pipeline(commandsOf(writes))
+      await site.redis().pipeline(commandsOf(`${writes}; RPUSH jobs a; SET old a; RPUSH mixed a; RPUSH plain a`))
       addedSyncMs.fill(SLOW_SYNC_MS)
       const lastReply = async (lines: string) => (await site.redis().pipeline(commandsOf(lines))).at(-1)
-      const [other, ...replies] = await Promise.all(
+      const [pop, ...replies] = await Promise.all(
         [
-          'INCR count',
+          'LPOP plain',
           'SPOP set',
           'GETDEL text',
           'HGETDEL hash FIELDS 1 f',
           'MULTI; LPOP list; EXEC',
           'XREADGROUP GROUP g c NOACK BLOCK 0 STREAMS s >',
+          "EVAL return(redis.call('lpop',KEYS[1])) 1 jobs",
+          'GETSET old b',
+          'INCR count; LPOP mixed',
+          'INCR other',
         ].map(lastReply),
       )
-      assert.equal(replies, ['a', 'a', ['a'], ['a'], [['s', [['1-1', ['f', 'a']]]]]])
-      assert.ok(other instanceof Failure && other.isUnknown && other !== CLOSED)
+      assert.equal(replies, ['a', 'a', ['a'], ['a'], [['s', [['1-1', ['f', 'a']]]]], 'a', 'a', 'a', 1])
+      assert.ok(pop instanceof Failure && pop.isUnknown && pop !== CLOSED)
+      assert.equal(await site.redis().pipeline(commandsOf('GET old; SET old c; GET old')), ['b', 'OK', 'c'])
     }, apart(apartMs)))
 
   test(`a client of such a command is disconnected if its replica is cut off, with members ${apartMs} ms apart`, () =>

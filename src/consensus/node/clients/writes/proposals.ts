@@ -7,7 +7,8 @@ import { withoutAllowance } from '../../../execution/group-allowance.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { GROUP_HEADER_BYTES, GroupKind, groupSize } from '../../../execution/groups.ts'
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
-import { groupEnd, Status } from '../../../execution/results.ts'
+import { groupEnd, ResultReader, Status } from '../../../execution/results.ts'
+import { GIVE_UP_MS } from '../../../flow/flow.ts'
 import { MemoryBudget } from '../../../flow/memory-budget.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import { MaxAllowances } from '../../base/max-allowances.ts'
@@ -20,6 +21,7 @@ import { OWN_BATCH_BYTES } from './batches/large-writes.ts'
 import { AttemptAllowances } from './groups/allowances.ts'
 import { Entry, type OpenStream } from './groups/entry.ts'
 import type { GrowthGrants } from './groups/memory-limit.ts'
+import { NewerWrites } from './groups/newer-writes.ts'
 import type { Remainder } from './groups/remainder.ts'
 import { Resends, type ResendsOptions } from './groups/resends.ts'
 import { Responses, reportUnknown } from './groups/responses.ts'
@@ -27,6 +29,9 @@ import { BUSY, type Flights, Proposer, type ProposerOptions } from './proposer.t
 
 /** The maximum bytes queued for proposal. Further commands are refused. */
 export const MAX_WAITING_BYTES = 32 << 20
+
+/** Newer writes are recorded once a write has waited for this part of the request timeout, or less after a halt. */
+const RECORDED_TIMEOUTS = 1 / 2
 
 /** A client group that has certainly not executed, with the clients that wait for it. */
 export interface UnexecutedGroup {
@@ -43,6 +48,8 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
   readonly workCredit?: WorkCredit
   readonly grants?: GrowthGrants
   readonly memoryBudget?: MemoryBudget
+  /** It outlasts the epoch, as a waiting write does. */
+  readonly newerWrites?: NewerWrites
   /** See `Expiries.checkFor`. */
   readonly checkFor?: (
     bytes: Uint8Array,
@@ -54,6 +61,8 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
   readonly departures?: { takeTurn(): boolean }
   /** See `LongCommands.awakeMs`. By default the process is never paused. */
   readonly awakeMs?: () => number
+  /** Whether the replica keeps its clients: it is ready, or soon will be unless an outage begins. Default: true. */
+  readonly keepsClients?: () => boolean
 }
 
 /**
@@ -65,6 +74,7 @@ export class Proposals implements TurnPart {
   readonly responses: Responses
   readonly allowances: AttemptAllowances
   readonly #options: ProposalsOptions
+  readonly #newerWrites: NewerWrites
   readonly #group = new GroupReader()
   readonly #queue: BatchQueue
   readonly #resends: Resends
@@ -73,6 +83,7 @@ export class Proposals implements TurnPart {
     this.#options = options
     const { maxAllowances = new MaxAllowances(), memoryBudget = new MemoryBudget(options), grants, arm } = options
     this.responses = new Responses(memoryBudget)
+    this.#newerWrites = options.newerWrites ?? new NewerWrites(options.machine, options.requestTimeoutMs)
     this.proposer = new Proposer(options, {
       exceeded: maxAllowances.exceeded,
       executed: (queued, results, reports, nowMs) => this.#executed(queued, results, reports, nowMs),
@@ -98,6 +109,7 @@ export class Proposals implements TurnPart {
       maxAllowances,
       memoryBudget,
       workShares: this.allowances.workShares,
+      newerWrite: (entry) => this.#newerWrite(entry),
       attempt: (entry, group) => this.#attempt(entry, group),
       settle: (entry, response) => {
         this.responses.settle(entry, response)
@@ -124,6 +136,9 @@ export class Proposals implements TurnPart {
     origin: 'client' | 'due' | 'carried' | 'timers' | 'listing' = 'client',
   ): void {
     const isDue = origin === 'due'
+    const { arrivedMs = nowMs } = requester
+    const timeouts = (nowMs - arrivedMs) / this.#options.requestTimeoutMs
+    if (timeouts > RECORDED_TIMEOUTS) this.#newerWrites.record(nowMs)
     if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(BUSY.code, BUSY.message)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
     const isLarge = group.length > OWN_BATCH_BYTES && this.#options.forwarding.steering.peers.floorMs > 0
@@ -141,9 +156,11 @@ export class Proposals implements TurnPart {
     const place = placeOf(prepared, requester)
     this.#check(prepared, group.length, isDue, place)
     const entry = new Entry([respond], key, deadlineMs, isDue ? REPLICA_ITSELF : requester)
+    if (prepared.writeCommands > 0 && requester.account !== undefined) entry.arrivedMs = arrivedMs
     if (key !== null) this.responses.joinable.set(key, entry)
+    const isLate = timeouts > 1 && entry.arrivedMs !== null
     if (isDue || prepared.kind !== GroupKind.commands) this.#queue.add(entry, prepared, group.length, null)
-    else if (place === undefined || this.#resends.admit(entry, place, prepared, group.length)) {
+    else if ((place === undefined || this.#resends.admit(entry, place, prepared, group.length)) && !isLate) {
       const check = this.#options.checkFor?.(group, prepared, origin === 'carried')
       this.#queue.add(entry, prepared, group.length, this.allowances.of(entry, prepared, group.length, check))
     } else this.#resends.hold(entry, this.#queue.withdraw(group.length))
@@ -159,6 +176,15 @@ export class Proposals implements TurnPart {
     if (allowance === null) this.#queue.drop()
     else this.#queue.add(entry, prepared, group.length, allowance)
     return allowance !== null
+  }
+
+  /** See `ResendsOptions.newerWrite`. Writes that arrive together are concurrent, so neither is newer. */
+  #newerWrite({ arrivedMs, remainder }: Entry): 'executed' | 'open' | null {
+    const { clock, requestTimeoutMs } = this.#options
+    if (arrivedMs === null || clock.now() - arrivedMs <= requestTimeoutMs) return null
+    const footprint = this.#newerWrites.footprintOf((remainder as Remainder).next())
+    if (this.#newerWrites.hasAny(footprint, arrivedMs + GIVE_UP_MS)) return 'executed'
+    return this.proposer.hasOpenWrite(footprint, arrivedMs + GIVE_UP_MS) ? 'open' : null
   }
 
   /** Drops the prepared group and throws an `EpaxosError` if it is refused. */
@@ -205,7 +231,7 @@ export class Proposals implements TurnPart {
   }
 
   get dueMs(): number {
-    return this.proposer.running > 0 || this.hasWork ? 0 : Number.POSITIVE_INFINITY
+    return this.proposer.running > 0 || this.hasWork || this.#newerWrites.isRecording ? 0 : Number.POSITIVE_INFINITY
   }
 
   turn(nowMs: number): void {
@@ -232,6 +258,10 @@ export class Proposals implements TurnPart {
       this.allowances.release(entry, growth, halt)
       entry.requester.account?.flow.metered(works[i] ?? 0, counts[i] ?? 0)
       if (entry.requester.profiles !== undefined) entry.addProfiles(profiles[i] ?? [])
+      if (this.#newerWrites.isRecording) {
+        const arrivedMs = halt !== undefined && isDeferred(own) ? null : (entry.arrivedMs ?? nowMs)
+        this.#newerWrites.executedOwn(batch.commands.subarray(groupAt, groupAt + size), arrivedMs)
+      }
       if (entry.remainder === null && halt === undefined) {
         this.#resends.completed(entry, size)
         this.responses.done(entry, own)
@@ -265,7 +295,8 @@ export class Proposals implements TurnPart {
     } while (this.#entries.length > 0)
     const carried: UnexecutedGroup[] = []
     for (const [entry, group] of [...groups].sort(([a], [b]) => a.arrival - b.arrival)) {
-      const { waiters, deadlineMs, requester } = entry
+      const { waiters, deadlineMs, arrivedMs } = entry
+      const requester = arrivedMs === null ? entry.requester : { ...entry.requester, arrivedMs }
       if (waiters.length > 0) carried.push({ group, deadlineMs, waiters, requester })
       // If a retry has joined the entry, it may execute in the next epoch.
       entry.settleLate(waiters.length > 0 ? { ...CLOSED, outcome: 'unknown' } : CLOSED)
@@ -291,8 +322,8 @@ export class Proposals implements TurnPart {
   }
 
   /**
-   * Reports requests past their deadline as unknown: they may have been applied, or may still be. Groups that were not
-   * proposed in time are refused.
+   * Reports requests past their deadline as unknown: they may have been applied, or may still be. The exceptions are
+   * in `Requester.account`. Groups that were not proposed in time are refused.
    */
   poll(nowMs: number): void {
     this.proposer.shed(nowMs)
@@ -300,8 +331,18 @@ export class Proposals implements TurnPart {
       this.#resends.poll(nowMs)
       this.#options.arm()
     }
-    const overdue = this.#entries.filter(({ waiters, deadlineMs }) => waiters.length > 0 && deadlineMs <= nowMs)
-    for (const entry of overdue) reportUnknown(entry, ErrorCode.timeout, 'request timed out')
+    if (this.#newerWrites.isRecording) this.#newerWrites.poll(nowMs)
+    const { requestTimeoutMs, keepsClients } = this.#options
+    for (const entry of this.#entries) {
+      const { arrivedMs, requester } = entry
+      const unrecordedMs = entry.remainder === null ? RECORDED_TIMEOUTS * requestTimeoutMs : GIVE_UP_MS
+      if (arrivedMs !== null && nowMs - arrivedMs > unrecordedMs) this.#newerWrites.record(nowMs)
+      if (entry.deadlineMs > nowMs || entry.waiters.length === 0) continue
+      // Without a quorum, the client of a pop is about to be disconnected, which unlike a timeout makes it fail over.
+      const mayTimeOut = entry.key !== null || (requester.putsBack === true && !this.proposer.isStalled(nowMs))
+      if (arrivedMs !== null && !mayTimeOut && keepsClients?.() !== false) entry.isOverdue = true
+      else reportUnknown(entry, ErrorCode.timeout, 'request timed out')
+    }
   }
 
   discount(ms: number): void {
@@ -355,10 +396,12 @@ export class Proposals implements TurnPart {
   #isOverloaded(group: Uint8Array, nowMs: number): boolean {
     // A port can read a request before a pause of the process is discounted, so ages end where the current gap began.
     const awakeMs = this.#options.awakeMs?.() ?? nowMs
-    if (this.proposer.large.refuses(group.length, awakeMs)) return true
     const bytes = this.#waitingBytes
-    const isFull = (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES) || this.#queue.isOverloaded(awakeMs)
-    return isFull && !this.#queue.isNegligible(group.length)
+    if (bytes > 0 && bytes + group.length > MAX_WAITING_BYTES && !this.#queue.isNegligible(group.length)) return true
+    const isSlow =
+      this.proposer.large.refuses(group.length, awakeMs) ||
+      (this.#queue.isOverloaded(awakeMs) && !this.#queue.isNegligible(group.length))
+    return isSlow && !this.proposer.isStalled(awakeMs)
   }
 
   /** Whether the group is a retry of one in flight. Joining that one costs nothing. */
@@ -371,6 +414,12 @@ export class Proposals implements TurnPart {
 }
 
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
+
+/** Whether the results of a group show that none of its commands has executed. */
+function isDeferred(results: Uint8Array): boolean {
+  const reader = new ResultReader(results)
+  return reader.next() && reader.status === Status.deferred
+}
 
 /** Reads may run any number of times, so only the writes of a session are deduplicated. */
 function keyOf({ kind, session, first, count, writeCommands }: PreparedGroup): string | null {

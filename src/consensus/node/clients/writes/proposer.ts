@@ -1,4 +1,6 @@
 import { ErrorCode } from '../../../../core/base/errors.ts'
+import type { Footprint } from '../../../../core/engine/footprint.ts'
+import { KeyCounts } from '../../../../core/engine/key-counts.ts'
 import type { CoreHandle } from '../../../../core/protocol/handle.ts'
 import { type Batch, batchBytes, LARGE_BATCH_BYTES } from '../../../../core/protocol/messages.ts'
 import type { GroupReports } from '../../../execution/allowance.ts'
@@ -8,9 +10,11 @@ import { less } from '../../../flow/miscounts.ts'
 import { SyncTime } from '../../../flow/sync-time.ts'
 import type { WriteRoom } from '../../../flow/uploads.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
-import type { GroupResponse } from '../../base/requests.ts'
+import { isCutOff } from '../../base/not-ready.ts'
+import { type GroupResponse, notReadyRefusal } from '../../base/requests.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batches/batch-queue.ts'
+import { blockedKeys } from './batches/blocked-keys.ts'
 import { LargeWrites } from './batches/large-writes.ts'
 import { Overtaking } from './batches/overtaking.ts'
 import { Pacer, WIDE_WINDOWS } from './batches/pacer.ts'
@@ -22,6 +26,9 @@ import type { Entry } from './groups/entry.ts'
 const NO_REPORTS: GroupReports = { growths: [], halts: new Map(), profiles: [], works: [], counts: [] }
 
 export const BUSY = { outcome: 'refused', code: ErrorCode.busy, message: 'too many commands are waiting' } as const
+
+/** A peer that is up sends a heartbeat more often than this, in ms. */
+const SILENT_MS = 250
 
 const LAGGED = {
   outcome: 'unknown',
@@ -36,6 +43,9 @@ export interface ProposerOptions extends BatchQueueOptions, Pick<PartOptions, 'c
   readonly forwarding: ForwardingOptions
   /** Returns the bytes of batches in flight from which no more are proposed; 0 stops all. Default: no limit. */
   readonly flightBytes?: () => number
+  /** Whether a quorum has been heard since a time, in ms. By default it has. */
+  readonly hasHeardQuorum?: (sinceMs: number) => boolean
+  readonly notReady?: PartOptions['notReady']
 }
 
 export type Flights = Pick<
@@ -195,6 +205,23 @@ export class Proposer {
     return this.#running.get(slot)?.entries[group]?.hasWaiter !== false
   }
 
+  /**
+   * Whether an unexecuted write interferes with a footprint: one of another replica, or one that arrived here after
+   * this time, in ms.
+   */
+  hasOpenWrite(footprint: Footprint, afterMs: number): boolean {
+    const isNewer = ({ arrivedMs }: Entry) => arrivedMs !== null && arrivedMs > afterMs
+    if (this.queue.entries().some(isNewer)) this.queue.close()
+    const keys = new KeyCounts()
+    keys.count(footprint, 1)
+    const own = [...this.#running.values(), ...this.held.batches, ...this.queue.closed]
+    if (own.some(({ entries, batch }) => entries.some(isNewer) && keys.interferes(batch.footprint))) return true
+    return (
+      blockedKeys({ batch: { footprint, commands: new Uint8Array(0) }, ends: [] }, this.#options.core, () => false)
+        .size > 0
+    )
+  }
+
   /** Whether the batch of an own instance was built here, and so consists of validated groups. */
   isOwn(slot: number, batch: Batch): boolean {
     return this.#running.get(slot)?.batch.commands === batch.commands
@@ -314,12 +341,23 @@ export class Proposer {
     return first?.ofClients === false || (first?.overtakes === true && this.#options.flightBytes?.() !== 0)
   }
 
+  /**
+   * Whether the queue stands still because no quorum responds. That is no overload: its clients must not retry here,
+   * but wait until the quorum returns, or fail over once it counts as lost.
+   */
+  isStalled(nowMs: number): boolean {
+    return this.#options.hasHeardQuorum?.(nowMs - SILENT_MS) === false
+  }
+
   /** Refuses the batches that have been queued for too long. */
   shed(nowMs: number): void {
     while (!this.queue.isEmpty || !this.held.isEmpty) {
+      if (this.isStalled(nowMs) && this.#options.notReady?.() === null) return
       const overdue = this.queue.takeOverdue(nowMs) ?? (this.held.isEmpty ? null : this.held.takeOverdue(nowMs))
       if (overdue === null) return
-      for (const entry of overdue.entries) this.#listener.lost(entry, BUSY)
+      const reason = this.#options.notReady?.()
+      const refusal = isCutOff(reason) ? notReadyRefusal(reason) : BUSY
+      for (const entry of overdue.entries) this.#listener.lost(entry, refusal)
     }
   }
 }

@@ -29,5 +29,5 @@ export function awaitedPart(queued: QueuedBatch): QueuedBatch {
 }
 
 function isAbandoned(entry: Entry): boolean {
-  return entry.isAbandoned && entry.requester.origin !== 'replica'
+  return (entry.isAbandoned || entry.isOverdue) && entry.requester.origin !== 'replica'
 }

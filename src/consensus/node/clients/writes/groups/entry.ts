@@ -21,6 +21,10 @@ export class Entry {
   /** The key by which a retry finds this entry; null without a session. */
   readonly key: string | null
   deadlineMs: number
+  /** When the writes of a remote client arrived, in ms. Null for any other group, which may wait for any time. */
+  arrivedMs: number | null = null
+  /** Whether its attempt has passed the deadline while its client goes on waiting. That attempt leaves no more. */
+  isOverdue = false
   readonly requester: Requester
   /** The clients that were told that the outcome is unknown, and want the final one. They cause no resends. */
   late: Respond[] | null = null

@@ -4,6 +4,7 @@ import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import { Status } from '../../../../execution/results.ts'
 import type { SessionRegistry } from '../../../../execution/sessions.ts'
 import { streamName } from '../../../../execution/streams.ts'
+import { GIVE_UP_MS } from '../../../../flow/flow.ts'
 import type { MemoryBudget } from '../../../../flow/memory-budget.ts'
 import { less } from '../../../../flow/miscounts.ts'
 import type { MaxAllowances } from '../../../base/max-allowances.ts'
@@ -14,6 +15,14 @@ import type { WorkShares } from './work-shares.ts'
 
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
 
+/** The response to a write that has waited for so long that its client may have given up, and written again. */
+const OVERTAKEN = {
+  outcome: 'refused',
+  code: ErrorCode.busy,
+  message: 'the write has waited beyond the request timeout, and could overwrite a newer one',
+  isFinal: true,
+} as const
+
 /** A group waits for its share of work for this many request timeouts, as it would in the log behind long commands. */
 const SHARE_TIMEOUTS = 10
 
@@ -23,6 +32,8 @@ export interface ResendsOptions {
   readonly memoryBudget: MemoryBudget
   readonly sessions: Pick<SessionRegistry, 'isUsed'>
   readonly workShares: Pick<WorkShares, 'admits'>
+  /** Whether the rest of a group would overwrite a newer write: one that has `executed`, or that is still `open`. */
+  newerWrite(entry: Entry): 'executed' | 'open' | null
   /** Queues an attempt. Returns false if it must wait for room, and throws an `EpaxosError` if it is refused. */
   attempt(entry: Entry, group: Uint8Array): boolean
   /** Gives the clients of an entry their final response. */
@@ -50,6 +61,8 @@ export class Resends {
   readonly #streams = new Map<string, OpenStream>()
   /** The streams that may have parked groups. Those that wait for their share of work take turns in this order. */
   readonly #stalled = new Set<OpenStream>()
+  /** The writes that have halted for lack of work, and of which nothing has executed; the oldest is about the first. */
+  readonly #unserved = new Set<Entry>()
 
   constructor(options: ResendsOptions) {
     this.#options = options
@@ -83,8 +96,9 @@ export class Resends {
     return true
   }
 
-  /** Parks a group that was not admitted to the queue. It must be validated and stamped. */
+  /** Parks a group that may not be queued now. It must be validated and stamped. */
   hold(entry: Entry, group: Uint8Array): void {
+    entry.stream ??= streamOfOne(entry, group.length)
     entry.remainder = new Remainder(group)
     this.#park(entry)
   }
@@ -113,6 +127,8 @@ export class Resends {
     const { remainder, stream } = entry
     const bytes = remainder.advance(results, growth, halt)
     stream.credit.completed(bytes)
+    if (entry.completed > 0) this.#unserved.delete(entry)
+    else if (halt?.reason === 'work' && entry.arrivedMs !== null) this.#unserved.add(entry)
     if (halt?.reason === 'machine') return this.#finish(entry, Status.refused)
     if (halt?.reason === 'closed') return this.#finish(entry, Status.deferred)
     if (halt !== undefined) this.counts[halt.reason]++
@@ -150,14 +166,14 @@ export class Resends {
 
   /** Ends the waiting groups that are past their deadline. No attempt of theirs is in flight, so none is unknown. */
   poll(nowMs: number): void {
-    const { requestTimeoutMs, workShares } = this.#options
+    const { requestTimeoutMs } = this.#options
     for (const entry of this.parked) {
       const stream = entry.stream as OpenStream
       // The memory budget ends its own waits, by disconnecting the clients that cause them.
       if (entry.room?.isWaiting === true) stream.deadlineMs = nowMs + requestTimeoutMs
       entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
       const next = stream.entries[stream.sent] ?? entry
-      if (!workShares.admits(next) && nowMs < stream.progressMs + (SHARE_TIMEOUTS - 1) * requestTimeoutMs) {
+      if (!this.#hasTurn(next) && nowMs < stream.progressMs + (SHARE_TIMEOUTS - 1) * requestTimeoutMs) {
         entry.deadlineMs = Math.max(entry.deadlineMs, nowMs + requestTimeoutMs)
         stream.isOverdue = stream.deadlineMs <= nowMs
       }
@@ -175,6 +191,7 @@ export class Resends {
     const { parked } = this
     this.#stalled.clear()
     this.#streams.clear()
+    this.#unserved.clear()
     this.parkedBytes = 0
     return parked
   }
@@ -201,7 +218,10 @@ export class Resends {
 
   #attempt(stream: OpenStream, entry: Entry): boolean {
     const remainder = entry.remainder as Remainder
-    if (!this.#options.workShares.admits(entry)) return false
+    if (!this.#hasTurn(entry)) return false
+    const newer = this.#options.newerWrite(entry)
+    if (newer === 'executed') this.giveUp(entry, OVERTAKEN)
+    if (newer !== null) return newer === 'executed'
     const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
     // The commands behind a move must not spend what it is granted.
     const count = remainder.isMove ? Math.min(paid, 1) : paid
@@ -213,6 +233,14 @@ export class Resends {
     entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
     if (count === remainder.count) stream.sent++
     return true
+  }
+
+  /** Whether a group has its share of work. An expensive write that went ahead of older ones could get them refused. */
+  #hasTurn(entry: Entry): boolean {
+    if (!this.#options.workShares.admits(entry)) return false
+    const [oldest] = this.#unserved
+    if (!entry.isExpensive || entry.arrivedMs === null || oldest === undefined) return true
+    return entry.arrivedMs <= (oldest.arrivedMs as number) + GIVE_UP_MS
   }
 
   /** Whether the command before the next one of a group has run, is abandoned, or is in the group before it. */
@@ -246,6 +274,7 @@ export class Resends {
   #remove(entry: Entry, isComplete: boolean): void {
     const { stream } = entry
     if (stream === null) return
+    this.#unserved.delete(entry)
     if (entry.isParked) this.#unpark(entry)
     const at = stream.entries.indexOf(entry)
     if (at === 0) stream.entries.shift()
@@ -257,6 +286,7 @@ export class Resends {
   #park(entry: Entry): void {
     const stream = entry.stream as OpenStream
     entry.isParked = true
+    entry.isOverdue = false
     this.parkedBytes += (entry.remainder as Remainder).bytes
     const at = stream.entries.lastIndexOf(entry, stream.sent)
     if (at >= 0) stream.sent = at
