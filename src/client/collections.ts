@@ -12,7 +12,8 @@ export interface Store {
 
 /**
  * Base class of the Redis data types; Redis clients see the same data. All strings are UTF-8. Each method is one atomic
- * command and rejects like the client's methods, or with code `wrong_type` if the key holds another type.
+ * command and rejects like the client's methods, or with code `wrong_type` if the key holds another type. If `pop` or
+ * `shift` removes an element that is not UTF-8, it rejects with code `malformed`, and `cause` is the result with bytes.
  */
 export abstract class Collection {
   readonly #store: Store
@@ -34,7 +35,15 @@ export abstract class Collection {
   async #ask(name: string, args: readonly (Bytes | number)[], reads: boolean): Promise<Reply> {
     const given = args.map((arg) => (typeof arg === 'number' ? numberText(arg) : arg))
     const command = built(() => dataCommand(name, [this.#key], given))
-    return new ReplyReader(done(await this.#store.execute(command, { reads })).value, utf8).next()
+    const { value } = done(await this.#store.execute(command, { reads }))
+    try {
+      return new ReplyReader(value, utf8).next()
+    } catch (error) {
+      if (reads || error instanceof CommandError) throw error
+      const why = 'the element was removed, but is not UTF-8: this error contains it'
+      const cause = new ReplyReader(value, (bytes) => Uint8Array.from(bytes)).next()
+      throw new CommandError(ErrorCode.malformed, 'unknown', why, { cause })
+    }
   }
 }
 

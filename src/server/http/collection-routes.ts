@@ -28,17 +28,13 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ht
       `path not found: the method after the key must be one of ${methods.join(', ')}`,
     )
   }
-  let hasWritten = false
   // If the replica refuses a command, the HTTP response has been sent and this promise never settles.
   const execute = (command: Uint8Array, options?: { readonly reads?: boolean }) =>
     new Promise<Uint8Array>((resolve) => {
-      if (options?.reads)
-        return read(command, consistencyOf(head.query), call, (bytes) => resolve(Uint8Array.from(bytes)))
+      const done = (bytes: Uint8Array) => resolve(Uint8Array.from(bytes))
+      if (options?.reads) return read(command, consistencyOf(head.query), call, done)
       checkNoRead(head.query)
-      submit(command, call, (bytes) => {
-        hasWritten = true
-        resolve(Uint8Array.from(bytes))
-      })
+      submit(command, call, done)
     })
   const collection = new Type({ execute }, key) as unknown as Methods
   const run = async (args: unknown[]) => {
@@ -46,20 +42,20 @@ export function callCollection({ type, key, method }: CollectionTarget, call: Ht
       reply.json(jsonOf(await collection[method ?? contents]?.(...args)))
     } catch (error) {
       if (!(error instanceof EpaxosError)) reply.fail(malformed(`invalid arguments for ${method}`))
-      // The write has removed an element that is not valid UTF-8.
-      else if (hasWritten && !(error instanceof CommandError)) reply.unknown(error.code, error.message)
-      else if (!error.message.includes(OR_BYTES)) reply.fail(error)
-      else reply.fail(new EpaxosError(error.code, error.message.replace(OR_BYTES, '')))
+      else if (error instanceof CommandError && error.outcome === 'unknown')
+        reply.unknown(error.code, error.message, { removed64: error.cause && jsonOf(error.cause) })
+      else reply.refuse(error.code, error.message.replace(OR_BYTES, ''))
     }
   }
   if (method === null) void run([])
   else readArguments(call, run)
 }
 
-/** Converts what JSON cannot represent: maps, sets and infinite scores. */
+/** Converts what JSON cannot represent: maps, sets, bytes and infinite scores. */
 export function jsonOf(result: unknown): unknown {
   if (result instanceof Map) return Object.fromEntries(result)
   if (result instanceof Set) return [...result]
+  if (result instanceof Uint8Array) return Buffer.from(result).toString('base64')
   if (Array.isArray(result)) return result.map(jsonOf)
   if (typeof result === 'number' && !Number.isFinite(result)) return result > 0 ? 'inf' : '-inf'
   return result ?? null

@@ -181,13 +181,12 @@ export class HttpReply {
 
   /** Responds that the function of a JSON command failed. The status does not depend on the code that it chose. */
   refuseCall({ code, message }: CallError): void {
-    const body = JSON.stringify({ error: { code, message, thrown: true } })
-    this.send(ContentType.json, body, {}, ERROR_MAPPINGS[ErrorCode.commandFailed].status)
+    this.json({ error: { code, message, thrown: true } }, ERROR_MAPPINGS[ErrorCode.commandFailed].status)
   }
 
   /** Responds with an unknown outcome: the request may have been applied, or may still be. */
-  unknown(code: ErrorCode, message: string): void {
-    this.send(ContentType.json, errorBody(code, message), {}, UNKNOWN_STATUS)
+  unknown(code: ErrorCode, message: string, details: object = {}): void {
+    this.json({ error: { code, message, ...details } }, UNKNOWN_STATUS)
   }
 
   /**

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { connect } from '../../../src/client/index.ts'
+import { type CommandError, connect } from '../../../src/client/index.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { ask } from './ask.ts'
 
@@ -85,12 +85,31 @@ test('an invalid request gets its error code, and changes nothing', async () => 
   assert.equal(await get('/list/kept'), ['a'])
 })
 
-test('a pop of an element that is not UTF-8 is not reported as refused', async () => {
-  const client = await connect(replicas.url(0).replace('http', 'ws'))
-  await client.list('bytes').push(Uint8Array.of(0xff))
-  await client.close()
+test('a pop of an element that is not UTF-8 fails with that element, and is not reported as refused', async () => {
+  await using client = await connect(replicas.url(0))
+  const [list, ranks, bytes] = [client.list('bytes'), client.sortedSet('ranks'), Uint8Array.of(0xff)]
+  await list.push(bytes, bytes, bytes, bytes)
+  for (const member of [bytes, Uint8Array.of(0xfe)]) await ranks.set(member, 2)
   assert.is(await get('/list/bytes'), '400 malformed')
-  assert.is(await post('/list/bytes/pop'), '504 malformed')
+  for (const [path, removed] of [
+    ['/list/bytes/pop', '/w=='],
+    ['/list/bytes/shift', '/w=='],
+    ['/sorted-set/ranks/shift', ['/g==', 2]],
+  ] as const) {
+    const { status, text } = await ask(replicas.url(0), 'POST', path)
+    const { code, removed64 } = JSON.parse(text).error
+    assert.equal([status, code, removed64], [504, 'malformed', removed])
+  }
+  const failure = ({ code, outcome, cause }: CommandError) => [code, outcome, cause]
+  assert.equal(await list.pop().catch(failure), ['malformed', 'unknown', bytes])
+  assert.equal(await list.shift().catch(failure), ['malformed', 'unknown', bytes])
+  assert.equal(await ranks.shift().catch(failure), ['malformed', 'unknown', [bytes, 2]])
+})
+
+test('an increment whose result does not fit a number is not reported as refused', async () => {
+  await post('/hash/high/set', 'n', `${Number.MAX_SAFE_INTEGER}`)
+  assert.is(await post('/hash/high/increment', 'n', 2), '504 too_large')
+  assert.equal(await get('/hash/high'), { n: '9007199254740993' })
 })
 
 test.run()
