@@ -32,8 +32,8 @@ export const get = command(
       'A pipe or file receives a string as it is stored. A collection is printed as lines of tab-separated columns.',
       'There and on a terminal, text with control characters is a JSON string, and data that is not UTF-8 is shown as',
       'its length; --json prints all of an element. On a terminal, the type, size and TTL follow on standard error.',
-      'Exit codes: 0 success, 1 not found, or a collection changed between its pages, 2 usage error, 3 no response,',
-      'or output not writable, 4 no replica reachable, or request refused.',
+      'Exit codes: 0 success, 1 not found, or the key changed in a way that would skip elements, 2 usage error,',
+      '3 no response, or output not writable, 4 no replica reachable, or request refused.',
     ].join('\n'),
     examples: [
       ['epaxos get greeting --url http://127.0.0.1:7002', 'the latest value, from another replica'],
@@ -85,7 +85,7 @@ function forTerminal(value: Buffer): string {
 async function printElements(target: Target, key: string, settings: GetSettings): Promise<number> {
   const { isTTY } = process.stdout
   let left = settings.limit ?? (isTTY ? TERMINAL_ELEMENTS : Number.POSITIVE_INFINITY)
-  let page: KeyPage | undefined
+  let [first, page]: (KeyPage | undefined)[] = []
   do {
     const cursor = page?.next ?? settings.cursor
     let response = cursor === undefined && left === Infinity ? await askForPage(target, key, 'all') : null
@@ -93,9 +93,11 @@ async function printElements(target: Target, key: string, settings: GetSettings)
     if (response === null || response.status === 413 || response.status === 400)
       response = await askForPage(target, key, Math.min(left, MAX_PAGE_ELEMENTS), cursor)
     if (response.status !== 200) return refused('get', response, false)
-    const before = page
     page = jsonOf(target, response) as KeyPage
-    if (page.type === 'string' || page.etag !== (before ?? page).etag) {
+    first ??= page
+    // Only pages by position can skip an element that is there throughout.
+    const stable = page.type === 'list' || page.type === 'zset' ? 'etag' : 'type'
+    if (page.type === 'string' || page[stable] !== first[stable]) {
       printError(`get: the key changed while it was read: retry, or read a part with --limit (${ErrorCode.changed})`)
       return CommandExit.unmet
     }

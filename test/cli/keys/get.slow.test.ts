@@ -79,20 +79,37 @@ test('a collection that changes is printed as it was at one moment', async () =>
   }
 })
 
-test('a collection that needs several replies is printed whole, or fails if it changes', async () => {
+test('a list or a sorted set that needs several replies is printed whole, or fails if it changes', async () => {
   for (let i = 0; i < 9; i++) await runOnKey(replicas.replica(0), 'rpush', 'large', `${i}`.repeat(1 << 20))
   const { code, stdout } = await get('large')
   assert.equal([code, stdout.match(/^\d\t\d/gm)], [0, NUMBERS.slice(0, 9).map((i) => `${i}\t${i}`)])
   const atOlderReplica = await getChanging(['llen', 'long'], [], false)
   assert.equal([atOlderReplica.code, atOlderReplica.stdout.match(/\d+$/gm)], [0, NUMBERS])
-  await runOnKey(replicas.replica(0), 'sadd', 'many', ...Array.from({ length: 50_001 }, (_, i) => `${i}`))
+  await runOnKey(replicas.replica(0), 'zadd', 'scores', ...NUMBERS.flatMap((number) => [number, number]))
   for (const changed of [
     await getChanging(['lpop', 'large']),
-    await getChanging(['spop', 'many']),
+    await getChanging(['zpopmin', 'scores'], [], false),
     await getChanging(['lpop', 'jobs'], ['--limit', '1500']),
   ]) {
     assert.match(changed.stderr, /the key changed while it was read.*\(changed\)/)
     assert.is(changed.code, 1)
+  }
+})
+
+test('the pages of a hash, a set or a stream that is being written contain all that was there throughout', async () => {
+  const replica = replicas.replica(0)
+  const many = Array.from({ length: 50_001 }, (_, i) => `${i}`)
+  await runOnKey(replica, 'sadd', 'many', ...many)
+  await runOnKey(replica, 'hset', 'counts', ...NUMBERS.flatMap((number) => [number, number]))
+  await Promise.all(NUMBERS.map((number) => runOnKey(replica, 'xadd', 'events', '*', 'n', number)))
+  for (const [change, expected, flags] of [
+    ['sadd many new', many, []],
+    ['hincrby counts new 1', NUMBERS, ['--limit', '5000']],
+    ['xadd events * n new', NUMBERS, ['--limit', '5000']],
+  ] as const) {
+    const { code, stdout, stderr } = await getChanging(change.split(' '), [...flags])
+    assert.equal([code, stderr], [0, ''], change)
+    assert.ok(new Set(stdout.match(/[^\t\n]+$/gm)).isSupersetOf(new Set(expected)), change)
   }
 })
 
