@@ -198,7 +198,7 @@ export class Failover {
 
   async #connect(url: string): Promise<Connection> {
     const connection = await Connection.open(url, { ...this.#options, clusterId: this.clusterId }, this.#platform)
-    this.#urls.reached(url)
+    this.#urls.reached()
     return connection
   }
 

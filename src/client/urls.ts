@@ -1,4 +1,4 @@
-import { isUrlList, shown, shownAddress } from '../consensus/base/input.ts'
+import { isUrlList, shownAddress } from '../consensus/base/input.ts'
 import { EpaxosError } from '../core/base/errors.ts'
 
 /** The path at which clients open WebSockets, after any path that a proxy adds. */
@@ -11,9 +11,9 @@ const PATH = '/client'
 export function socketUrl(text: string): string {
   const url = URL.canParse(text) ? new URL(text) : null
   const protocol = url?.protocol.replace(/^http/, 'ws')
-  if (url === null || (protocol !== 'ws:' && protocol !== 'wss:')) {
-    const got = shownAddress(String(text))
-    throw new EpaxosError('configuration', `invalid replica URL: must be like ws://127.0.0.1:7001, got ${got}`)
+  if (url === null || (protocol !== 'ws:' && protocol !== 'wss:') || isUrlList(text)) {
+    const rule = isUrlList(text) ? 'one URL; pass several as an array' : 'like ws://127.0.0.1:7001'
+    throw new EpaxosError('configuration', `invalid replica URL: must be ${rule}, got ${shownAddress(String(text))}`)
   }
   const path = url.pathname.replace(/\/$/, '')
   return `${protocol}//${url.host}${path.endsWith(PATH) ? path : path + PATH}`
@@ -32,20 +32,13 @@ export class ReplicaUrls {
   readonly #learned = new Map<string, number>()
   /** The latest epoch that a replica has reported. */
   #epoch = 0
-  /** Given URLs that led to another cluster on the last attempt. */
+  /** URLs that led to another cluster on the last attempt, since any URL last led to the right one. */
   readonly #foreign = new Set<string>()
   /** Discovered URLs that led to another cluster. They are ignored for the rest of this epoch. */
   readonly #rejected = new Set<string>()
-  /** Whether any URL has led to another cluster since one last led to the right one. */
-  hasMetForeign = false
 
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(urls: readonly string[]) {
-    const list = urls.find(isUrlList)
-    if (list !== undefined) {
-      const rule = 'must be one URL; pass several as an array'
-      throw new EpaxosError('configuration', `invalid replica URL: ${rule}, got ${shown(String(list))}`)
-    }
     this.#given = [...new Set(urls.map(socketUrl))]
     if (this.#given.length === 0) throw new EpaxosError('configuration', 'at least one replica URL is required')
   }
@@ -57,7 +50,12 @@ export class ReplicaUrls {
 
   /** Whether every given URL led to another cluster when it was last tried. */
   get allForeign(): boolean {
-    return this.#foreign.size === this.#given.length
+    return this.#given.every((url) => this.#foreign.has(url))
+  }
+
+  /** Whether any URL led to another cluster when it was last tried, and none has led to the right one since. */
+  get hasMetForeign(): boolean {
+    return this.#foreign.size > 0
   }
 
   /**
@@ -87,22 +85,18 @@ export class ReplicaUrls {
     return old !== undefined && this.#learned.delete(old)
   }
 
-  /** Records that `url` led to the right cluster. */
-  reached(url: string): void {
-    this.#foreign.delete(url)
-    this.hasMetForeign = false
+  /** Records that a URL led to the right cluster. */
+  reached(): void {
+    this.#foreign.clear()
   }
 
   /** Records a failure at `url`, and whether it led to another cluster. A discovered URL is then dropped. */
   tried(url: string, isForeign: boolean): void {
-    this.hasMetForeign ||= isForeign
-    if (this.#given.includes(url)) {
-      if (isForeign) this.#foreign.add(url)
-      else this.#foreign.delete(url)
-    } else if (isForeign) {
-      this.#learned.delete(url)
-      if (this.#rejected.size < MAX_URLS) this.#rejected.add(url)
-    }
+    if (isForeign) this.#foreign.add(url)
+    else this.#foreign.delete(url)
+    if (!isForeign || this.#given.includes(url)) return
+    this.#learned.delete(url)
+    if (this.#rejected.size < MAX_URLS) this.#rejected.add(url)
   }
 
   /** An order in which to try them, without those that were dropped since, and with those that were learned since. */
@@ -114,7 +108,7 @@ export class ReplicaUrls {
 
 /** The WebSocket URL of a replica that the one at `from` reported; null if it is of no use. */
 function learnable(text: string, from: string): string | null {
-  const url = URL.canParse(text) ? new URL(text) : null
+  const url = URL.canParse(text) && !isUrlList(text) ? new URL(text) : null
   if (url === null || !/^(http|ws)s?:$/.test(url.protocol) || ANY_HOSTS.includes(url.hostname)) return null
   const socket = socketUrl(text)
   return from.startsWith('wss:') && !socket.startsWith('wss:') ? null : socket

@@ -108,7 +108,7 @@ export class MemberLinks {
     const sinceMs = platform.now()
     await ask(link, { type: 'keep', ...report() })
     this.#unheard = 0
-    this.#urls.reached(url)
+    this.#urls.reached()
     const isNew = !this.roundTripMs.has(link)
     this.roundTripMs.set(link, platform.now() - sinceMs)
     if (!isNew) return

@@ -30,9 +30,13 @@ test('a string or bytes instead of options is the key prefix', async () => {
 
 test('several URLs in one string are refused as that', async () => {
   const url = replicas.url(0)
-  for (const list of [`${url},${url}`, `${url}/,${url}/`, `${url}/ ${url}/`, `${url}/;${url}`, `${url},`])
+  const lists = [`${url},${url}`, `${url}/,${url}/`, `${url}/ ${url}/`, `${url}/;${url}`, `${url}/,`, `${url},b:7001`]
+  for (const list of lists)
     await rejects(connect(list), ['configuration', /must be one URL; pass several as an array/], list)
   await (await connect(`${url.replace('//', '//ann:a,b@')}\n`)).close()
+  await (await connect(`${url}/?zones=a,b&from=http://app`)).close()
+  for (const path of ['/eu,west', '/my cluster', '/to/http://replica:7001'])
+    await rejects(connect(`${url}${path}`), ['unreachable', /except one that a proxy removes/], path)
 })
 
 test('a prefix that is undefined does not stand for all keys', async () => {

@@ -63,6 +63,7 @@ test('it goes on if a member responds or is only briefly away, or if no other cl
   assert.equal(await failuresAfter([['other', 'other', 'own'], 20]), [])
   assert.equal(await failuresAfter([['other', 'other', 'own'], 20], [['other', 'other', 'down'], 5]), [])
   assert.equal(await failuresAfter([['own', 'own', 'other'], 5], [['down', 'down', 'down'], 20]), [])
+  assert.equal(await failuresAfter([['other', 'down', 'down'], 2], [['down', 'down', 'down'], 20]), [])
 })
 
 test.run()

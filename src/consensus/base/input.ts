@@ -17,8 +17,8 @@ export function shownAddress(text: string): string {
 
 /** Whether a text that should be one URL is a list, which may parse as a URL with an odd path or host. */
 export function isUrlList(text: string): boolean {
-  // A password may contain any of the separators.
-  return /\S\s+\S|,|:\/\/.*:\/\//.test(String(text).replace(/\/\/[^/]*@/, '//'))
+  // A password may contain any of the separators, and a path or a query may too, except before a scheme.
+  return /\S[\s,;]+\w+:\/\/|,\s*$|^[^/]*(\/\/[^/?#]*)?,/.test(String(text).replace(/\/\/[^/]*@/, '//'))
 }
 
 /** Returns a private key in PEM. Throws an `EpaxosError` with code `configuration` if it needs a passphrase. */
