@@ -1,4 +1,8 @@
 {{- include "epaxos.checkTls" . }}
+{{- $env := mergeOverwrite (include "epaxos.env" . | fromYaml) .Values.env }}
+{{- if and $env.EPAXOS_TOKEN_FLOOR (not $env.EPAXOS_RESTORE) }}
+{{- fail "env.EPAXOS_TOKEN_FLOOR requires the restore values: unset it with them, or the pods would not start" }}
+{{- end }}
 {{- $name := include "epaxos.name" . }}
 {{- $domain := printf "%s.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain }}
 {{- $scheme := empty .Values.tlsSecretName | ternary "http" "https" }}
@@ -53,7 +57,7 @@ spec:
               [ "$(date +%s)" -lt {{ int64 .Values.bootstrapUntil }} ] || set -- "$@" --no-bootstrap
               exec epaxos replica "$@" --advertise "{{ $scheme }}://$host:7000"
           env:
-            {{- range $variable, $value := mergeOverwrite (include "epaxos.env" . | fromYaml) .Values.env }}
+            {{- range $variable, $value := $env }}
             - name: {{ $variable }}
               value: {{ quote $value }}
             {{- end }}

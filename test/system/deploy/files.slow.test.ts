@@ -103,6 +103,7 @@ requiring(test, 'helm')('Helm accepts the chart, and refuses values that would l
   throws(() => helm('template', 'redisPort=0'), /replicas/)
   throws(() => helm('template', 'replicas=3,restore.claim=c'), /restore.file is missing/)
   throws(() => helm('template', 'replicas=3,restore.file=f'), /restore.claim is missing/)
+  throws(() => helm('template', 'replicas=3', '--set-string', 'env.EPAXOS_TOKEN_FLOOR=500'), /requires the restore/)
   throws(() => helm('template', 'replicas=3,restor.file=f'), /restor/)
   throws(() => helm('template', `replicas=3,bootstrapUntil=${Date.now()}`), /bootstrapUntil/)
   throws(() => helm('template', `replicas=3,${all}`), /survivor requires replicas=0/)
@@ -184,7 +185,7 @@ requiring(test, 'helm')('followers get neither the secret nor the key of the mem
   const followers = 'replicas=2,followers.replicas=4,followers.secretName=f'
   throws(() => helm('template', 'replicas=2,followers.replicas=4'), /followers.secretName is missing/)
   throws(() => helm('template', followers), /followers.tlsSecretName is missing/)
-  const floor = ['--set-string', 'env.EPAXOS_TOKEN_FLOOR=500']
+  const floor = ['--set-string', 'env.EPAXOS_TOKEN_FLOOR=500,restore.claim=c,restore.file=f']
   const text = helm('template', `${followers},followers.tlsSecretName=ft`, ...floor)
   const [follower, member] = [JSON.stringify(templateOf(text, 'Deployment')), JSON.stringify(templateOf(text))]
   assert.equal(follower.match(/"secretName":"\w+"/g), ['"secretName":"f"', '"secretName":"ft"'])
