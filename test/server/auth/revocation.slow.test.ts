@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { connect, KeyValueStore, Replica, serveClients, serveRedis } from '../../../src/index.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
-import { basic } from '../../support/store/users.ts'
+import { addUser, basic } from '../../support/store/users.ts'
 import { until } from '../../support/until.ts'
 import { Client } from '../redis/compatibility/conversation.ts'
 
@@ -35,7 +35,7 @@ async function write(url: string, user?: string): Promise<number> {
 
 /** Adds a user, whose password the port at `url` then knows, so that no hashing delays its next write. */
 async function addWriter(name: string, url = replicas.url(FAR)): Promise<void> {
-  await change(name, { roles: ['write'], password: 'old' })
+  await addUser(replicas.replica(0), name, 'old', 'write')
   await until(async () => (await write(url, name)) === 204, 'a write of the user')
 }
 
