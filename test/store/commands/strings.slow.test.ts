@@ -199,6 +199,22 @@ test('a delayed command never shortens the TTL that later commands set, whicheve
   }
 })
 
+test('an expire that keeps the expiry time raises the stamp, and a set that keeps it does not, in each format', () => {
+  // The library never sends it, but replicas accept it from any client, and so must agree on its effect.
+  const expire = expireCommand('k', null as never)
+  for (const format of [13, 17, 18]) {
+    const expiryAfter = (command: Uint8Array) => {
+      const machine = new KeyValueMachine()
+      machine.versioning.useVersion({ format, machine: 0 })
+      applyAt(machine, setCommand('k', 'v', { ttl: { inMs: 9000 } }), 1000)
+      applyAt(machine, command, 5000)
+      applyAt(machine, expireCommand('k', { inMs: 800 }), 1500)
+      return machine.expiries.nextMs
+    }
+    assert.equal([expire, setCommand('k', 'v', { ttl: 'keep' })].map(expiryAfter), [5800, 2300], `format ${format}`)
+  }
+})
+
 test('a delayed command with an absolute expiry time, or without a TTL, is applied as it is', () => {
   const machine = new KeyValueMachine()
   applyAt(machine, setCommand('k', 'v', { ttl: { inMs: 800 } }), 5000)
