@@ -118,6 +118,12 @@ export interface ExecutionObserver {
   afterSlice(hasFinished: boolean): void
 }
 
+/** Learns of each applied write while it is recording. `ownGroup` is the index of its group, if that has results. */
+export interface WriteListener {
+  readonly isRecording: boolean
+  wrote(batch: Uint8Array, start: number, end: number, ownGroup: number | null): void
+}
+
 /** Observes the copies of forwarded batches, to respond to the clients of those that this replica has forwarded. */
 export interface ForwardListener {
   /** Returns where the results of the copy go; null if no client waits for them, or if the copy is not `next`. */
@@ -136,6 +142,7 @@ export class BatchExecution {
   halted = 0
   observer: ExecutionObserver | null = null
   forwarder: ForwardListener | null = null
+  writeListener: WriteListener | undefined
   /** Whether a client still waits for the group at this index of the current batch, which this replica has proposed. */
   hasWaiter: (group: number) => boolean = () => true
   onOverrun: ((overrun: Overrun, command: Uint8Array) => void) | undefined
@@ -525,6 +532,10 @@ export class BatchExecution {
       // A full memory has its own warning, and must not close the credit for the script that frees it.
       this.#reportOverrun(work, this.#exceeded === 'growth' ? null : this.#exceeded)
       return false
+    }
+    if (this.writeListener?.isRecording === true) {
+      const { commandStart, commandEnd } = this.#group
+      this.writeListener.wrote(this.#bytes, commandStart, commandEnd, this.#results === null ? null : this.#groupIndex)
     }
     if (work > account.total.work) this.#reportOverrun(work, null)
     if (!result.isHalted) return true

@@ -58,8 +58,8 @@ export type GroupResponse =
       readonly onSettled?: (listener: Respond) => void
       /** The outcome is unknown, but the group has either executed on other replicas or never will. */
       readonly isSettled?: boolean
-      /** The group was refused because it has waited for too long, so a port must not send it again. */
-      readonly isFinal?: boolean
+      /** The group has waited for too long. A port may resend only the writes that arrived since this time, in ms. */
+      readonly lateMs?: number
     }
 
 /** `from` is a member id. `ageMs` is how long the notice has waited at its sender and at relays, without transit. */

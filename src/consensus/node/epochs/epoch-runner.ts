@@ -106,7 +106,7 @@ export class EpochRunner {
       notices: new NoticeExchange({ clock, shares, lost: (...loss) => listeners.noticeLoss.emit(...loss) }),
       observers: new InstanceObservers(node),
       lagHistory: new LagHistory(),
-      newerWrites: new NewerWrites(machine, options.requestTimeoutMs),
+      newerWrites: new NewerWrites({ machine, clock, requestTimeoutMs: options.requestTimeoutMs }),
       drain: new Drain(),
       shares,
       listeners,

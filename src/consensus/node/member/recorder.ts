@@ -305,7 +305,7 @@ export class Recorder {
 }
 
 /** Barriers, readiness probes and the like touch no key: they are empty, or their only group has no commands. */
-export function isInternalBatch({ commands }: Batch): boolean {
+function isInternalBatch({ commands }: Batch): boolean {
   return (
     commands.length < GROUP_HEADER_BYTES || (groupSize(commands, 0) === commands.length && readU32(commands, 8) === 0)
   )

@@ -133,7 +133,9 @@ export class RedisConnection implements Wire {
       this.session.lastMs = this.#runtime.now()
       this.#account.flow.received(chunk.length)
       this.#parser.push(chunk)
-      this.#pipeline.inputMs = this.#parser.waiting < BULK_BYTES ? this.session.lastMs : undefined
+      this.#input.receivedBytes += chunk.length
+      if (this.#parser.waiting >= BULK_BYTES) this.#pipeline.chunks = []
+      else this.#pipeline.chunks.push({ endBytes: this.#input.receivedBytes, atMs: this.session.lastMs })
       this.#advance()
     })
     socket.on('drain', () => {

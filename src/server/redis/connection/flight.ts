@@ -8,8 +8,6 @@ export class Flight {
   readonly group: PlanGroup
   /** Whether the group was submitted as a quorum read. */
   isQuorumRead = false
-  /** When its oldest command arrived, or else was first submitted, in ms. */
-  arrivedMs = 0
   /** Undefined until the response arrives; null if the group did not go to the replica. */
   response: GroupResponse | null | undefined = undefined
   /** The final response, if the first one was unknown and the group writes. */

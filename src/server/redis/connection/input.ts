@@ -19,6 +19,7 @@ const NO_REPLY: Plan = alone(() => {})
 export class Input {
   /** Whether the next command waits for the budget. */
   lacksMemory = false
+  receivedBytes = 0
   readonly #parts: ConnectionParts
   readonly #accounting: Accounting
   readonly #resume: () => void
@@ -30,6 +31,8 @@ export class Input {
   #pendingArgs: Args | null = null
   /** The work of the quantum that the scheduler has just granted; 0 if there is none. */
   #quantumWork = 0
+  /** Since when the connection waits for a quantum, in ms; null if it does not. */
+  #askedMs: number | null = null
 
   /** @param resume called when the quantum has come for which {@link takeQuantum} had to wait */
   constructor(parts: ConnectionParts, accounting: Accounting, resume: () => void) {
@@ -63,10 +66,15 @@ export class Input {
     }
     retries.isPipeline ||= flow.isHeavy
     retries.hasWaited ||= work === 0
+    this.#askedMs = work === 0 ? (this.#askedMs ?? this.#parts.port.runtime.now()) : null
     return work
   }
 
   readonly #onQuantum = (work: number): void => {
+    const { pipeline, port } = this.#parts
+    // If the wait of the input does not count, neither does that of the plans which are sent again.
+    if (pipeline.chunks.length === 0) pipeline.pending.discount(this.#askedMs ?? 0, port.runtime.now())
+    this.#askedMs = null
     this.#quantumWork = work
     this.#resume()
     this.#quantumWork = 0
@@ -98,15 +106,17 @@ export class Input {
   fill(group: PlanGroup): void {
     const { session, parser, pipeline } = this.#parts
     if (group.isFirst && group.isEmpty) session.commandBytes = 0
-    const { pending } = pipeline
+    const { pending, chunks } = pipeline
     const [restBytes, oldBytes] = [parser.waiting - READ_AHEAD_BYTES, group.bytes]
     const roomBytes = this.#groupRoom
     try {
       while (this.isWaiting && !group.isFull && !session.isClosing && parser.waiting > restBytes) {
         const plan = this.#nextPlan(group, group.isFirst && group.isEmpty)
+        while (chunks.length > 1 && (chunks[0]?.endBytes ?? 0) < this.receivedBytes - parser.waiting) chunks.shift()
         if (plan === null) break
-        if (!group.add(plan, session.principal)) {
-          pending.prepend([plan], session.principal)
+        const arrivedMs = chunks[0]?.atMs
+        if (!group.add(plan, session.principal, arrivedMs)) {
+          pending.prepend({ plans: [plan], principal: session.principal, arrivalsMs: [arrivedMs] })
           break
         }
         if (roomBytes < Number.POSITIVE_INFINITY && group.heldBytes >= roomBytes) break

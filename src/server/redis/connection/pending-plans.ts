@@ -11,11 +11,14 @@ interface Waiting {
   plan: Plan
   /** The client's identity when the plan was made. */
   readonly principal: Principal | null
+  arrivedMs: number | undefined
   /** Whether the plan has been in the log without effect. */
   readonly isResend: boolean
   /** No older plan may share a group with this one. */
   startsGroup: boolean
 }
+
+type Source = Pick<PlanGroup, 'principal' | 'arrivalsMs'> & { readonly plans: readonly Plan[] }
 
 /** The size of a plan's store commands. */
 export function bytesOf(plan: Plan): number {
@@ -40,14 +43,21 @@ export class PendingPlans {
     return COPIES * this.bytes + PLAN_BYTES * this.#stack.length + this.#extraBytes
   }
 
-  /** Adds plans that are older than all others. */
-  prepend(plans: readonly Plan[], principal: Principal | null, isResend = false): void {
+  /** Adds plans that are older than all others: those of a group, or the `plans` that replace its last ones. */
+  prepend(group: Source, isResend = false, plans = group.plans): void {
+    const { principal, arrivalsMs } = group
     for (let at = plans.length - 1; at >= 0; at--) {
       const plan = plans[at] as Plan
-      this.#stack.push({ plan, principal, isResend, startsGroup: false })
+      const arrivedMs = arrivalsMs[group.plans.length - plans.length + at]
+      this.#stack.push({ plan, principal, arrivedMs, isResend, startsGroup: false })
       this.bytes += bytesOf(plan)
       this.#extraBytes += plan.extraBytes ?? 0
     }
+  }
+
+  /** Takes the time between these two, in ms, off the age of the plans. */
+  discount(sinceMs: number, nowMs: number): void {
+    for (const each of this.#stack) each.arrivedMs &&= Math.min(each.arrivedMs + nowMs - sinceMs, nowMs)
   }
 
   /** Keeps the plans that are prepended next out of the group of the present ones. */
@@ -62,11 +72,11 @@ export class PendingPlans {
    */
   fill(group: PlanGroup): void {
     while (!this.isEmpty && !group.isFull) {
-      const { plan, principal, isResend, startsGroup } = this.#stack.at(-1) as Waiting
+      const { plan, principal, arrivedMs, isResend, startsGroup } = this.#stack.at(-1) as Waiting
       if (startsGroup && !group.isEmpty) return
       const cost = isResend ? bytesOf(plan) : 0
       const isPaid = cost <= this.credit.bytes || (group.isFirst && group.isEmpty)
-      if (!isPaid || !group.add(plan, principal)) return
+      if (!isPaid || !group.add(plan, principal, arrivedMs)) return
       this.credit.spend(cost)
       this.bytes -= bytesOf(plan)
       this.#extraBytes -= plan.extraBytes ?? 0

@@ -13,7 +13,7 @@ import { type FollowUp, PlanGroup } from '../planning/group.ts'
 import { Flight, retained, UndeliveredPops } from './flight.ts'
 import type { LastMessages } from './last-messages.ts'
 import { bytesOf, PendingPlans } from './pending-plans.ts'
-import { RETRY_MS, Retries } from './retries.ts'
+import { Retries } from './retries.ts'
 
 /** No group is added while this much is in flight. */
 const MAX_GROUPS = 1024
@@ -61,8 +61,8 @@ export class Pipeline {
   readonly retries: Retries
   /** Set when the replica gives up its clients. The flights then wait for their final responses. */
   isSettling = false
-  /** When the unparsed input arrived, in ms; undefined if its wait does not count as that of a write. */
-  inputMs: number | undefined
+  /** When the unparsed input arrived, in ms, up to each position. Empty if its wait does not count. */
+  chunks: { readonly endBytes: number; readonly atMs: number }[] = []
   readonly #port: Pick<Port, 'replica' | 'runtime'>
   readonly #account: Account
   readonly #listener: PipelineListener
@@ -86,8 +86,6 @@ export class Pipeline {
   #isDraining = false
   /** The next group repeats reads. If their results or their work were too `large`, it may have to do so again. */
   #repeats: 'late' | 'large' | null = null
-  /** How long the plans that are pending again have waited, in ms, apart from their wait for a quantum. */
-  #resentAgeMs = 0
   /** The groups of writes that were reported as unknown, and may still execute. */
   #unsettled = 0
   #lastMessages: LastMessages | null = null
@@ -165,7 +163,7 @@ export class Pipeline {
     // In the group of a write, reads that exceed the limit on results could not be repeated.
     if (this.#estimate(group) >= MAX_RESULT_BYTES) return false
     this.#postponedBytes = argumentBytes
-    this.pending.prepend(plans, group.principal)
+    this.pending.prepend(group)
     return true
   }
 
@@ -175,11 +173,11 @@ export class Pipeline {
     this.#repeats = null
     if (!mayOverlap || this.#isHeld(group) || !this.#chooseRoute(group)) {
       this.#isDraining = true
-      if (this.#flights.length > 0) return this.pending.prepend(group.plans, group.principal)
+      if (this.#flights.length > 0) return this.pending.prepend(group)
       this.#closeStream()
     } else if (this.#stream !== null && this.#hasQuorumReads) {
       // The open quorum reads could take effect after this group, so they move into the stream before it.
-      this.pending.prepend(group.plans, group.principal)
+      this.pending.prepend(group)
       return this.#recallAll(true)
     }
     const flight = new Flight(group)
@@ -207,11 +205,11 @@ export class Pipeline {
 
   #send(flight: Flight, { acceptsLargeReplies, credit }: Requester): void {
     const [{ group }, { replica, runtime }] = [flight, this.#port]
+    const { arrivalsMs } = group
     // A command that runs alone, such as a blocking one, may take any time by design, and delay those behind it.
-    const isAlone = group.plans[0]?.isAlone === true
+    if (group.plans[0]?.isAlone === true) arrivalsMs[0] = undefined
     const nowMs = runtime.now()
-    flight.arrivedMs = isAlone ? nowMs : Math.min(nowMs - this.#resentAgeMs, this.inputMs ?? nowMs)
-    if (isAlone || (this.#resentAgeMs > 0 && this.pending.isEmpty)) this.#resentAgeMs = 0
+    for (let at = 0; at < arrivalsMs.length; at++) arrivalsMs[at] ??= nowMs
     flight.isQuorumRead = this.#stream === null && !group.needsLog
     this.#flights.push(flight)
     this.#count(flight, 1)
@@ -231,7 +229,7 @@ export class Pipeline {
         signal: this.#signal,
         profiles: group.profiles,
         putsBack: group.hasPops && group.onlyPops,
-        arrivedMs: flight.arrivedMs,
+        arrivedMs: arrivalsMs[0],
       }
       group.submit(replica, requester, (added?.respond as typeof respond | undefined) ?? respond)
     }
@@ -259,7 +257,9 @@ export class Pipeline {
     }
     if (this.#signal.aborted) return this.#settleUnreplied(flight)
     if (response?.outcome === 'refused' && response.code === ErrorCode.busy && flight.group.writes) {
-      flight.isRetried = response.isFinal !== true && this.retries.refused(flight.group)
+      // Reads are sent again apart from the writes, so that they do not fail with them.
+      flight.isRetried = (response.lateMs === undefined || flight.group.isMixed) && this.retries.refused(flight.group)
+      this.#isDraining ||= response.lateMs !== undefined
     } else if (response?.outcome === 'refused' && response.code === ErrorCode.notReady) {
       flight.isRetried = this.awaitsEpoch && response.notReady !== 'paused'
     } else if (this.retries.hasRefusals && response?.outcome === 'done' && flight.group.writes) {
@@ -309,7 +309,7 @@ export class Pipeline {
     const flight = this.#flights.shift() as Flight
     const { group, response, isQuorumRead } = flight
     this.#count(flight, -1)
-    if (group.plans[0]?.isAlone === true) this.inputMs = undefined
+    if (group.plans[0]?.isAlone === true) this.chunks = []
     if (response?.outcome === 'unknown') {
       this.#undelivered.add(flight)
       this.#settleUnreplied(flight)
@@ -330,11 +330,10 @@ export class Pipeline {
   }
 
   /** The later flights only read, or wait in their stream for a number that will not run. So none has an effect. */
-  #followUp({ group, resultBytes, isQuorumRead, arrivedMs }: Flight, { plans, reason }: FollowUp): void {
-    this.#resentAgeMs = this.#port.runtime.now() - arrivedMs + (this.retries.isPaused ? RETRY_MS : 0)
+  #followUp({ group, resultBytes, isQuorumRead }: Flight, { plans, reason }: FollowUp): void {
     for (const plan of group.plans.slice(0, -plans.length)) this.pending.credit.completed(bytesOf(plan))
     this.#recallAll()
-    this.pending.prepend(plans, group.principal, true)
+    this.pending.prepend(group, true, plans)
     if (reason === 'scope') this.pending.setBack()
     if (reason === 'reads') this.#repeats = isQuorumRead && resultBytes < MAX_RESULT_BYTES / 2 ? 'late' : 'large'
   }
@@ -345,7 +344,7 @@ export class Pipeline {
       flight.isRecalled = true
       this.#count(flight, -1)
       if (keepsGroups) this.pending.separate()
-      this.pending.prepend(flight.group.plans, flight.group.principal, !flight.isQuorumRead)
+      this.pending.prepend(flight.group, !flight.isQuorumRead)
     }
   }
 

@@ -2,7 +2,7 @@ import type { Runtime, Timer } from '../../../consensus/base/runtime.ts'
 import type { PlanGroup } from '../planning/group.ts'
 
 /** A refused group is retried at this interval, until the connection has had no successful write for this long. */
-export const RETRY_MS = 100
+const RETRY_MS = 100
 const MAX_RETRY_MS = 5000
 
 /** A refused group of this much work may be the start of a long pipeline, of which only a few packets have arrived. */

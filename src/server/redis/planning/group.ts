@@ -100,6 +100,8 @@ export class PlanGroup {
   /** Whether the group takes only plans with {@link Plan.isMessage}. */
   onlyMessages = false
   readonly plans: Plan[] = []
+  /** When each plan arrived, in ms; undefined until its first submission if its wait as input does not count. */
+  readonly arrivalsMs: (number | undefined)[] = []
   readonly commands: Uint8Array[] = []
   /** The replica fills in the profile of each store command that it executes. */
   readonly profiles: (CommandProfile | undefined)[] = []
@@ -174,7 +176,7 @@ export class PlanGroup {
    * Adds the next plan, as returned by {@link asOne}. Returns false if it must wait for the next group.
    * @param principal the client's identity when the plan was made
    */
-  add(plan: Plan, principal: Principal | null): boolean {
+  add(plan: Plan, principal: Principal | null, arrivedMs?: number): boolean {
     if ((plan.isAlone || plan.leadsReads) && !this.isEmpty) return false
     if (this.onlyMessages && plan.isMessage !== true) return false
     if (!plan.reads && (this.isRepeat || this.holdsWrites || this.#leadsWrites || this.plans[0]?.leadsReads))
@@ -207,6 +209,7 @@ export class PlanGroup {
       this.#reads &&= plan.reads
       this.needsLog ||= !plan.reads || plan.needsLog === true || (plan.operations.length > 1 && !isDivided)
     }
+    this.arrivalsMs[this.plans.length] = arrivedMs
     this.plans.push(plan)
     this.work += COMMAND_WORK
     this.#planBytes += PLAN_BYTES + (plan.extraBytes ?? 0)
@@ -295,6 +298,7 @@ export class PlanGroup {
       response === null || response.outcome === 'done'
         ? ''
         : notDone(isBegun ? { ...response, outcome: 'unknown' } : response)
+    const lateMs = (response?.outcome === 'refused' ? response.lateMs : undefined) ?? Number.POSITIVE_INFINITY
     const results = response?.outcome === 'done' ? new ResultReader(response.results) : null
     for (let at = 0, executed = 0; at < this.plans.length; at++) {
       const plan = this.plans[at] as Plan
@@ -304,6 +308,7 @@ export class PlanGroup {
         if (next !== null) return { plans: [asOne(next), ...this.plans.slice(at + 1)], reason: 'step' }
         replyOf(plan, NONE, out)
       } else if (results === null) {
+        if (at > 0 && (this.arrivalsMs[at] as number) >= lateMs) return { plans: this.plans.slice(at), reason: 'step' }
         recorder.executed(null, false)
         fail(plan, error, out)
       } else if (this.#isDivided && at === 0) {

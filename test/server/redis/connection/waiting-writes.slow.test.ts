@@ -6,7 +6,7 @@ import { type Site, type Sites, withSites } from '../../../support/sites/sites.t
 import { LaboriousStore, working } from '../../../support/store/laborious-store.ts'
 import { suite } from '../../../support/suite.ts'
 import { Failure, type RedisCommand, type Reply } from '../../../verify/simulator/applications/redis-client.ts'
-import { brief, times } from './pipelines.ts'
+import { assertNoFailure, brief, times } from './pipelines.ts'
 
 const test = suite('writes that wait, in virtual time')
 
@@ -83,6 +83,29 @@ for (const apartMs of [1, 152]) {
       assert.equal(await site.redis().call('mget', 'n', 'a', 'b', 'c'), ['1', 'new', 'new', 'new'])
     }))
 
+  test(`nor does a write of a shared connection, whose recent writes and reads go on, ${where}`, () =>
+    withCluster(apartMs, async ({ sites: [site], sleep }) => {
+      const [others, redis] = [burst(site), site.redis()]
+      await sleep(BEHIND_MS)
+      let turnMs = 0
+      const ahead = redis.call(...script(SET, 'a')).then(() => (turnMs = site.process.now()))
+      await sleep(20)
+      const old = redis.call('set', 'k', 'old')
+      const send = async (id: number) => {
+        await sleep(100 * (id + 1))
+        const sentMs = site.process.now()
+        const isRead = id === 10
+        return { sentMs, isRead, reply: await redis.call(isRead ? 'get' : 'incr', `n${id}`) }
+      }
+      const later = Promise.all(times(80, send))
+      await sleep(GIVE_UP_MS)
+      await site.redis().call('set', 'k', 'new')
+      await Promise.all([ahead, others])
+      assert.equal([brief(await old), await site.redis().call('get', 'k')], ['TRYAGAIN', 'new'])
+      const spared = (await later).filter(({ sentMs, isRead }) => isRead || sentMs > turnMs - TIMEOUT_MS / 2)
+      assertNoFailure(spared.map(({ reply }) => reply))
+    }))
+
   test(`nor a script with undeclared keys, nor one that waits across a change of epoch, ${where}`, () =>
     withCluster(apartMs, async ({ sites: [site, other], sleep }) => {
       const undeclared = script("return redis.call('set', 'user:1', ARGV[1])", 'user:0')
@@ -96,6 +119,26 @@ for (const apartMs of [1, 152]) {
       await Promise.all([rollOver(other), old, others])
       await sleep(3000)
       assert.equal(await other.redis().call('mget', 'user:1', 'k'), ['new', 'new'])
+    }))
+
+  test(`a waiting script is not refused for reads in the log, or for the text of a new script, ${where}`, () =>
+    withCluster(apartMs, async ({ sites, sleep }) => {
+      const [waiting, readers] = [burst(sites[0]), [sites[0].redis(), sites[1].redis()]]
+      const keys = times(70, (id) => `burst/${id}`)
+      await sleep(BEHIND_MS)
+      for (const [id, redis] of readers.entries())
+        await redis.pipeline([
+          ['incr', `n${id}`],
+          ['keys', '*'],
+        ])
+      for (const [id, redis] of readers.entries()) await redis.call('eval', `return ${id}`, 1, `n${id}`)
+      for (let left = 60; left > 0; left--, await sleep(100))
+        for (const [id, redis] of readers.entries())
+          void redis.pipeline([
+            ['incr', `n${id}`],
+            ['mget', ...keys],
+          ])
+      assertNoFailure(await waiting)
     }))
 
   test(`waiting scripts of one key all run, beside reads of it and later scripts that wait too, ${where}`, () =>
@@ -167,6 +210,18 @@ for (const apartMs of [1, 152]) {
       }))
   }
 }
+
+test('a command does not inherit the age of those that its connection has sent again before it', () =>
+  withCluster(152, async ({ sites: [site], sleep }) => {
+    const [shared, other] = [site.redis(), site.redis()]
+    // Each script accesses another undeclared namespace, and so takes two attempts.
+    const send = async (id: number) => {
+      await sleep(140 * id)
+      void other.call('incr', 'hot')
+      return shared.call('eval', `redis.call('set', 'space${id}:x', 1) ${INCR}`, 1, 'hot')
+    }
+    assertNoFailure(await Promise.all(times(60, send)))
+  }))
 
 test('a queue that stands still while the quorum responds is an overload, and is refused as early', () =>
   withCluster(1, async ({ sites: [site], sleep, addedSyncMs }) => {

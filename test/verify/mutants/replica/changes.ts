@@ -51,9 +51,9 @@ export const CHANGES: readonly Mutant[] = [
       },
       {
         file: PROPOSALS,
-        from: "import { groupEnd, ResultReader, Status } from '../../../execution/results.ts'\n",
+        from: "import { groupEnd, Status } from '../../../execution/results.ts'\n",
         to:
-          "import { groupEnd, ResultReader, ResultWriter, Status } from '../../../execution/results.ts'\n" +
+          "import { groupEnd, ResultWriter, Status } from '../../../execution/results.ts'\n" +
           'const writer = new ResultWriter()\nwriter.beginGroup()\nwriter.add(Status.applied, new Uint8Array([49]))\n' +
           'writer.endGroup()\nconst DONE = writer.take().slice()\n',
       },

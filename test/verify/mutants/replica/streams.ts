@@ -73,8 +73,8 @@ export const STREAM_RULES: readonly Mutant[] = [
   }),
   simulated('stream: a follow-up is resent behind later commands', 'halts', {
     file: PORT,
-    from: '    this.#recallAll()\n    this.pending.prepend(plans, group.principal, true)\n',
-    to: '    this.pending.prepend(plans, group.principal, true)\n    this.#recallAll()\n',
+    from: '    this.#recallAll()\n    this.pending.prepend(group, true, plans)\n',
+    to: '    this.pending.prepend(group, true, plans)\n    this.#recallAll()\n',
   }),
   simulated('stream: a write overtakes a read-only script that is sent again', 'halts', {
     file: PORT,

@@ -7,12 +7,12 @@ import { withoutAllowance } from '../../../execution/group-allowance.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { GROUP_HEADER_BYTES, GroupKind, groupSize } from '../../../execution/groups.ts'
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
-import { groupEnd, ResultReader, Status } from '../../../execution/results.ts'
+import { groupEnd, Status } from '../../../execution/results.ts'
 import { GIVE_UP_MS } from '../../../flow/flow.ts'
 import { MemoryBudget } from '../../../flow/memory-budget.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import { MaxAllowances } from '../../base/max-allowances.ts'
-import { ANY_REQUESTER, REPLICA_ITSELF, type Requester, type Respond } from '../../base/requests.ts'
+import { ANY_REQUESTER, type GroupResponse, REPLICA_ITSELF, type Requester, type Respond } from '../../base/requests.ts'
 import type { TurnPart } from '../../base/turn-part.ts'
 import type { WorkCredit } from '../../limits/work-credit.ts'
 import type { WriteLimits } from '../../limits/write-limits.ts'
@@ -32,6 +32,8 @@ export const MAX_WAITING_BYTES = 32 << 20
 
 /** Newer writes are recorded once a write has waited for this part of the request timeout, or less after a halt. */
 const RECORDED_TIMEOUTS = 1 / 2
+
+const OVERTAKEN = 'the write has waited beyond the request timeout, and could overwrite a newer one'
 
 /** A client group that has certainly not executed, with the clients that wait for it. */
 export interface UnexecutedGroup {
@@ -83,7 +85,7 @@ export class Proposals implements TurnPart {
     this.#options = options
     const { maxAllowances = new MaxAllowances(), memoryBudget = new MemoryBudget(options), grants, arm } = options
     this.responses = new Responses(memoryBudget)
-    this.#newerWrites = options.newerWrites ?? new NewerWrites(options.machine, options.requestTimeoutMs)
+    this.#newerWrites = options.newerWrites ?? new NewerWrites(options)
     this.proposer = new Proposer(options, {
       exceeded: maxAllowances.exceeded,
       executed: (queued, results, reports, nowMs) => this.#executed(queued, results, reports, nowMs),
@@ -179,12 +181,13 @@ export class Proposals implements TurnPart {
   }
 
   /** See `ResendsOptions.newerWrite`. Writes that arrive together are concurrent, so neither is newer. */
-  #newerWrite({ arrivedMs, remainder }: Entry): 'executed' | 'open' | null {
-    const { clock, requestTimeoutMs } = this.#options
-    if (arrivedMs === null || clock.now() - arrivedMs <= requestTimeoutMs) return null
-    const footprint = this.#newerWrites.footprintOf((remainder as Remainder).next())
-    if (this.#newerWrites.hasAny(footprint, arrivedMs + GIVE_UP_MS)) return 'executed'
-    return this.proposer.hasOpenWrite(footprint, arrivedMs + GIVE_UP_MS) ? 'open' : null
+  #newerWrite({ arrivedMs, remainder }: Entry): GroupResponse | 'open' | null {
+    const lateMs = this.#options.clock.now() - this.#options.requestTimeoutMs
+    if (arrivedMs === null || arrivedMs >= lateMs) return null
+    const footprintOf = (group: Uint8Array) => this.#newerWrites.footprintOf(group)
+    const footprint = footprintOf((remainder as Remainder).next())
+    if (this.#newerWrites.hasAny(footprint, arrivedMs + GIVE_UP_MS)) return { ...BUSY, message: OVERTAKEN, lateMs }
+    return this.proposer.hasOpenWrite(footprint, arrivedMs + GIVE_UP_MS, footprintOf) ? 'open' : null
   }
 
   /** Drops the prepared group and throws an `EpaxosError` if it is refused. */
@@ -248,6 +251,7 @@ export class Proposals implements TurnPart {
     nowMs: number,
   ): void {
     const { growths, halts, profiles, works, counts } = reports
+    if (this.#newerWrites.isRecording) this.#newerWrites.executedOwn(entries)
     if (!ofClients) return entries[0]?.respondAll({ outcome: 'done', results })
     for (let i = 0, at = 0, groupAt = 0; i < entries.length; i++) {
       const entry = entries[i] as Entry
@@ -258,10 +262,6 @@ export class Proposals implements TurnPart {
       this.allowances.release(entry, growth, halt)
       entry.requester.account?.flow.metered(works[i] ?? 0, counts[i] ?? 0)
       if (entry.requester.profiles !== undefined) entry.addProfiles(profiles[i] ?? [])
-      if (this.#newerWrites.isRecording) {
-        const arrivedMs = halt !== undefined && isDeferred(own) ? null : (entry.arrivedMs ?? nowMs)
-        this.#newerWrites.executedOwn(batch.commands.subarray(groupAt, groupAt + size), arrivedMs)
-      }
       if (entry.remainder === null && halt === undefined) {
         this.#resends.completed(entry, size)
         this.responses.done(entry, own)
@@ -414,12 +414,6 @@ export class Proposals implements TurnPart {
 }
 
 const CLOSED = { outcome: 'refused', code: ErrorCode.notReady, message: 'the cluster membership has changed' } as const
-
-/** Whether the results of a group show that none of its commands has executed. */
-function isDeferred(results: Uint8Array): boolean {
-  const reader = new ResultReader(results)
-  return reader.next() && reader.status === Status.deferred
-}
 
 /** Reads may run any number of times, so only the writes of a session are deduplicated. */
 function keyOf({ kind, session, first, count, writeCommands }: PreparedGroup): string | null {

@@ -4,6 +4,7 @@ import { KeyCounts } from '../../../../core/engine/key-counts.ts'
 import type { CoreHandle } from '../../../../core/protocol/handle.ts'
 import { type Batch, batchBytes, LARGE_BATCH_BYTES } from '../../../../core/protocol/messages.ts'
 import type { GroupReports } from '../../../execution/allowance.ts'
+import { groupSize } from '../../../execution/groups.ts'
 import type { ExceededCounts } from '../../../execution/results.ts'
 import { Admission, type Gate } from '../../../flow/admission.ts'
 import { less } from '../../../flow/miscounts.ts'
@@ -209,17 +210,18 @@ export class Proposer {
    * Whether an unexecuted write interferes with a footprint: one of another replica, or one that arrived here after
    * this time, in ms.
    */
-  hasOpenWrite(footprint: Footprint, afterMs: number): boolean {
+  hasOpenWrite(footprint: Footprint, afterMs: number, footprintOf: (group: Uint8Array) => Footprint): boolean {
     const isNewer = ({ arrivedMs }: Entry) => arrivedMs !== null && arrivedMs > afterMs
     if (this.queue.entries().some(isNewer)) this.queue.close()
     const keys = new KeyCounts()
     keys.count(footprint, 1)
-    const own = [...this.#running.values(), ...this.held.batches, ...this.queue.closed]
-    if (own.some(({ entries, batch }) => entries.some(isNewer) && keys.interferes(batch.footprint))) return true
-    return (
-      blockedKeys({ batch: { footprint, commands: new Uint8Array(0) }, ends: [] }, this.#options.core, () => false)
-        .size > 0
-    )
+    for (const { entries, batch } of [...this.#running.values(), ...this.held.batches, ...this.queue.closed]) {
+      if (!entries.some(isNewer) || !keys.interferes(batch.footprint)) continue
+      for (let index = 0, at = 0; index < entries.length; index++, at += groupSize(batch.commands, at))
+        if (isNewer(entries[index] as Entry) && keys.interferes(footprintOf(batch.commands.subarray(at)))) return true
+    }
+    const batch = { footprint, commands: new Uint8Array(0) }
+    return blockedKeys({ batch, ends: [] }, this.#options.core, () => false).size > 0
   }
 
   /** Whether the batch of an own instance was built here, and so consists of validated groups. */

@@ -1,37 +1,38 @@
 import { EVERYTHING, type Footprint, FootprintBuilder } from '../../../../../core/engine/footprint.ts'
 import { allKeysOf } from '../../../../../core/engine/key-counts.ts'
-import { withoutAllowance } from '../../../../execution/group-allowance.ts'
+import type { WriteListener } from '../../../../execution/batch-execution.ts'
+import { GroupReader } from '../../../../execution/group-reader.ts'
 import type { StateMachine } from '../../../../execution/machine.ts'
-import { prepareGroup } from '../../../../execution/prepare-group.ts'
+import { addFootprint } from '../../../../execution/user-code.ts'
+import type { PartOptions } from '../../../base/turn-part.ts'
+import type { Entry } from './entry.ts'
 
 /** Every write reads this pseudo-key, and one that interferes with everything writes it. */
-const ALL = -1
+const ALL = 2 ** 33
 
-/** With more keys than this, all keys count as written. The maps then have about 10 MiB. */
+/** With more keys than this, all keys count as written. The map then has about 10 MiB. */
 const MAX_KEYS = 1 << 18
+
+type NewerWritesOptions = Pick<PartOptions, 'clock' | 'requestTimeoutMs'> & { readonly machine: StateMachine }
 
 /**
  * Knows when the newest write of each key arrived, so that a write which has waited overwrites nothing that its client
  * has written after giving up on it (architecture.md, Outages). It records only while writes wait. A key is the lower
  * lane of its hash, so a collision can only refuse a write.
  */
-export class NewerWrites {
-  /** Whether executed writes must be reported. Only this class changes it. */
+export class NewerWrites implements WriteListener {
   isRecording = false
-  readonly #machine: StateMachine
-  readonly #lingerMs: number
+  readonly #options: NewerWritesOptions
+  readonly #keys = Object.assign(new FootprintBuilder(), { onlyData: true })
+  readonly #group = new GroupReader()
   #neededMs = 0
-  /** When the newest write arrived that has written a key, and the newest one that has read it, in ms. */
-  readonly #writtenMs = new Map<number, number>()
-  readonly #readMs = new Map<number, number>()
-  /** How often the groups of this replica write and read each key in the instance that is executing. */
-  readonly #ownWrites = new Map<number, number>()
-  readonly #ownReads = new Set<number>()
+  /** When the newest write arrived that has made each access (see {@link accessesOf}), in ms. */
+  readonly #newestMs = new Map<number, number>()
+  /** The writes of this replica's clients in the batch that is executing, each with the index of its group. */
+  readonly #own: [Footprint, number][] = []
 
-  /** @param lingerMs how long the record is kept after the last wait, since a port may send that write again */
-  constructor(machine: StateMachine, lingerMs: number) {
-    this.#machine = machine
-    this.#lingerMs = lingerMs
+  constructor(options: NewerWritesOptions) {
+    this.#options = options
   }
 
   /** Called repeatedly while a write has been waiting for long. */
@@ -40,71 +41,68 @@ export class NewerWrites {
     this.#neededMs = nowMs
   }
 
+  /** The record is kept for a request timeout after the last wait, since a port may send that write again. */
   poll(nowMs: number): void {
-    if (nowMs - this.#neededMs < this.#lingerMs) return
+    if (nowMs - this.#neededMs < this.#options.requestTimeoutMs) return
     this.isRecording = false
-    this.#forget()
+    this.#own.length = 0
+    this.#newestMs.clear()
   }
 
-  #forget(): void {
-    for (const keys of [this.#writtenMs, this.#readMs]) keys.clear()
+  /** The footprint of the commands that may change data, in the valid group at the start of `bytes`. */
+  footprintOf(bytes: Uint8Array): Footprint {
+    const group = this.#group
+    for (group.reopen(bytes, 0); group.next();) this.#add(bytes, group.commandStart, group.commandEnd)
+    return this.#keys.take()
   }
 
-  /** The footprint of a valid group, which may have an allowance. */
-  footprintOf(group: Uint8Array): Footprint {
-    const keys = new FootprintBuilder()
-    prepareGroup(Uint8Array.from(withoutAllowance(group)), this.#machine, keys, null)
-    return keys.take()
-  }
-
-  /**
-   * Called when a group of a client has executed, before {@link executed} is called for its instance.
-   *
-   * @param arrivedMs when the group arrived; null if this attempt had no effect
-   */
-  executedOwn(group: Uint8Array, arrivedMs: number | null): void {
-    const { written, read } = keysOf(this.footprintOf(group))
-    for (const key of written) this.#ownWrites.set(key, (this.#ownWrites.get(key) ?? 0) + 1)
-    for (const key of read) this.#ownReads.add(key)
-    if (arrivedMs !== null) this.#note(written, read, arrivedMs)
-  }
-
-  /** Called when an instance has executed. The writes that other replicas have accepted count as arriving now. */
-  executed(footprint: Footprint, nowMs: number): void {
-    const { written, read } = keysOf(footprint)
-    const isOtherWrite = (key: number) => {
-      const own = this.#ownWrites.get(key) ?? 0
-      if (own > 0) this.#ownWrites.set(key, own - 1)
-      return own === 0
+  #add(bytes: Uint8Array, start: number, end: number): void {
+    const keys = this.#keys
+    const [mark, { writes, unchanging }] = [keys.mark(), keys]
+    try {
+      addFootprint(this.#options.machine, bytes, start, end, keys)
+      if (keys.writes - writes > keys.unchanging - unchanging) return
+    } catch {
+      // No client can send this command, so it is the machine's own bookkeeping.
     }
-    const otherReads = read.filter((key) => !this.#ownReads.has(key))
-    this.#note(written.filter(isOtherWrite), otherReads, nowMs)
-    this.#ownWrites.clear()
-    this.#ownReads.clear()
-    if (this.#writtenMs.size + this.#readMs.size <= MAX_KEYS) return
-    this.#forget()
-    this.#writtenMs.set(ALL, nowMs)
+    keys.rewind(mark)
   }
 
-  #note(written: readonly number[], read: readonly number[], arrivedMs: number): void {
-    if (written.length === 0) return
-    for (const key of written) this.#writtenMs.set(key, Math.max(this.#writtenMs.get(key) ?? arrivedMs, arrivedMs))
-    for (const key of read) this.#readMs.set(key, Math.max(this.#readMs.get(key) ?? arrivedMs, arrivedMs))
+  /** The writes that other replicas have accepted count as arriving now. */
+  wrote(bytes: Uint8Array, start: number, end: number, ownGroup: number | null): void {
+    this.#add(bytes, start, end)
+    if (ownGroup === null) this.#note(this.#keys.take(), null)
+    else this.#own.push([this.#keys.take(), ownGroup])
+  }
+
+  /** Called when a batch of this replica has executed, with the entries of its groups. */
+  executedOwn(entries: readonly Entry[]): void {
+    for (const [footprint, group] of this.#own.splice(0)) this.#note(footprint, entries[group]?.arrivedMs ?? null)
+  }
+
+  #note(footprint: Footprint, arrivedMs: number | null): void {
+    const [newest, nowMs] = [this.#newestMs, this.#options.clock.now()]
+    const atMs = arrivedMs ?? nowMs
+    for (const access of accessesOf(footprint)) newest.set(access, Math.max(newest.get(access) ?? atMs, atMs))
+    if (newest.size <= MAX_KEYS) return
+    newest.clear()
+    newest.set(ALL, nowMs)
   }
 
   /** Whether a write has executed that interferes with this footprint, and arrived after this time, in ms. */
   hasAny(footprint: Footprint, afterMs: number): boolean {
-    const { written, read } = keysOf(footprint)
-    const isIn = (times: ReadonlyMap<number, number>) => (key: number) => (times.get(key) ?? afterMs) > afterMs
+    const isNewer = (access: number) => (this.#newestMs.get(access) ?? afterMs) > afterMs
     // A script may write any key of a namespace that it declares. Other writes of such a key read the namespace.
-    return written.some(isIn(this.#writtenMs)) || written.some(isIn(this.#readMs)) || read.some(isIn(this.#writtenMs))
+    return accessesOf(footprint).some((access) => isNewer(-access) || (access > 0 && isNewer(access)))
   }
 }
 
-function keysOf(footprint: Footprint): { readonly written: number[]; readonly read: number[] } {
-  const keys = { written: (footprint[0] as number) >= EVERYTHING ? [ALL] : [], read: [ALL] }
+/** Returns each key plus 1, negated if it is only read; nothing if the footprint writes nothing. */
+function accessesOf(footprint: Footprint): number[] {
+  if (footprint[0] === 0) return []
+  const accesses = [(footprint[0] as number) >= EVERYTHING ? ALL : -ALL]
   const [firstRead] = allKeysOf(footprint).read
   for (let at = 1; at < footprint.length; at += 2)
-    keys[at < firstRead ? 'written' : 'read'].push(footprint[at] as number)
-  return keys
+    accesses.push((at < firstRead ? 1 : -1) * ((footprint[at] as number) + 1))
+  return accesses
 }

@@ -15,14 +15,6 @@ import type { WorkShares } from './work-shares.ts'
 
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
 
-/** The response to a write that has waited for so long that its client may have given up, and written again. */
-const OVERTAKEN = {
-  outcome: 'refused',
-  code: ErrorCode.busy,
-  message: 'the write has waited beyond the request timeout, and could overwrite a newer one',
-  isFinal: true,
-} as const
-
 /** A group waits for its share of work for this many request timeouts, as it would in the log behind long commands. */
 const SHARE_TIMEOUTS = 10
 
@@ -32,8 +24,8 @@ export interface ResendsOptions {
   readonly memoryBudget: MemoryBudget
   readonly sessions: Pick<SessionRegistry, 'isUsed'>
   readonly workShares: Pick<WorkShares, 'admits'>
-  /** Whether the rest of a group would overwrite a newer write: one that has `executed`, or that is still `open`. */
-  newerWrite(entry: Entry): 'executed' | 'open' | null
+  /** The refusal if the rest of a group would overwrite a newer write; `open` if that write has yet to execute. */
+  newerWrite(entry: Entry): GroupResponse | 'open' | null
   /** Queues an attempt. Returns false if it must wait for room, and throws an `EpaxosError` if it is refused. */
   attempt(entry: Entry, group: Uint8Array): boolean
   /** Gives the clients of an entry their final response. */
@@ -220,8 +212,11 @@ export class Resends {
     const remainder = entry.remainder as Remainder
     if (!this.#hasTurn(entry)) return false
     const newer = this.#options.newerWrite(entry)
-    if (newer === 'executed') this.giveUp(entry, OVERTAKEN)
-    if (newer !== null) return newer === 'executed'
+    if (newer === 'open') return false
+    if (newer !== null) {
+      this.giveUp(entry, newer)
+      return true
+    }
     const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
     // The commands behind a move must not spend what it is granted.
     const count = remainder.isMove ? Math.min(paid, 1) : paid
