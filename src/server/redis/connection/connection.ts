@@ -26,6 +26,9 @@ const MAX_PUSHED_BYTES = 32 << 20
 /** The client of this much waiting input expects it to take long, so its writes age only once they are submitted. */
 const BULK_BYTES = 4 << 10
 
+/** The budget does not count the times of waiting chunks, so further ones share the last time. */
+const MAX_TIMED_CHUNKS = 256
+
 /** How often a paused socket is probed. */
 const PROBE_MS = 1000
 
@@ -135,7 +138,8 @@ export class RedisConnection implements Wire {
       this.#parser.push(chunk)
       this.#input.receivedBytes += chunk.length
       if (this.#parser.waiting >= BULK_BYTES) this.#pipeline.chunks = []
-      else this.#pipeline.chunks.push({ endBytes: this.#input.receivedBytes, atMs: this.session.lastMs })
+      else if (this.#pipeline.chunks.length < MAX_TIMED_CHUNKS)
+        this.#pipeline.chunks.push({ endBytes: this.#input.receivedBytes, atMs: this.session.lastMs })
       this.#advance()
     })
     socket.on('drain', () => {
