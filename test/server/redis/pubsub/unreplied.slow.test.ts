@@ -5,13 +5,13 @@ import { CLOSED, type SiteConnection } from '../../../support/sites/site-connect
 import { ROUND_TRIP_MS, type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
 import { suite } from '../../../support/suite.ts'
 import { rounds, volume } from '../../../support/volumes.ts'
-import { Failure, type RedisCommand, type Reply } from '../../../verify/simulator/applications/redis-client.ts'
+import type { RedisCommand, Reply } from '../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('the messages of writes whose replies reach no client')
 
 const TIMEOUT_MS = 400
 
-/** While syncs take this long, every write times out, and no replica has an outage. */
+/** While syncs take this long, every write outlasts the request timeout, and no replica has an outage. */
 const SLOW_SYNC_MS = 500
 
 /** After this long, every write has ended, and its messages have arrived. */
@@ -57,8 +57,6 @@ const UNCERTAIN_WRITES: readonly ((key: string) => RedisCommand[])[] = [
   (key) => [['watch', 'contended'], ...transaction(key, ['incr', key], ['incr', 'contended'])],
 ]
 
-const isTimeout = (reply: Reply | undefined) => reply instanceof Failure && reply.isUnknown && reply !== CLOSED
-
 /** Runs `body` with a subscriber at each replica. */
 function withSubscribers(
   roundTripMs: number[][],
@@ -89,16 +87,16 @@ test('a transaction or a script sends its messages although its connection is re
     }
   }))
 
-test('a transaction that executes after its timeout sends its messages, and does not change the database', () =>
+test('a transaction that executes after its timeout sends its messages, and has its reply', () =>
   withSubscribers(ROUND_TRIP_MS, async ({ sites: [site], sleep, addedSyncMs }, subscribers) => {
     const producer = site.redis()
     addedSyncMs.fill(SLOW_SYNC_MS)
     const replies = await producer.pipeline(transaction('late', ['incr', 'late'], ['select', 1]))
-    assert.ok(isTimeout(replies.at(-1)))
+    assert.equal((replies.at(-1) as Reply[]).slice(2, 4), [1, 'OK'])
     addedSyncMs.fill(0)
     await sleep(SETTLE_MS)
     for (const { messages } of subscribers) assert.equal(messages, messagesOf('late'))
-    assert.is(await producer.call('get', 'late'), '1')
+    assert.equal([await producer.call('get', 'late'), await site.redis().call('get', 'late')], [null, '1'])
   }))
 
 const ENDINGS = ['reset', 'killed', 'left open'] as const
@@ -113,8 +111,8 @@ class Producer {
   readonly name: string
   readonly #site: Site
   readonly #ending: (typeof ENDINGS)[number]
-  /** The last reply to the write of each key. */
-  readonly #replies = new Map<string, Reply | undefined>()
+  /** The keys whose writes got their replies after the request timeout. */
+  readonly #late = new Set<string>()
   #publishedAtEnd = 0
 
   constructor(name: string, site: Site, ending: (typeof ENDINGS)[number]) {
@@ -131,7 +129,9 @@ class Producer {
       const key = `${this.name}.${this.keys.length}:count`
       this.keys.push(key)
       const write = random.pick([...Object.values(WRITES), ...UNCERTAIN_WRITES])
-      this.#replies.set(key, (await connection.pipeline(write(key))).at(-1))
+      const sentMs = process.now()
+      const reply = (await connection.pipeline(write(key))).at(-1)
+      if (reply !== CLOSED && process.now() - sentMs > TIMEOUT_MS) this.#late.add(key)
     }
     const firstReply = send()
     for (let left = random.below(4); left > 0; left--) void sleep(random.next() * floorMs).then(send)
@@ -160,7 +160,7 @@ class Producer {
   stages(stored: readonly string[]): string[] {
     const stageOf = (key: string) => {
       if (!stored.includes(key)) return 'not stored'
-      if (isTimeout(this.#replies.get(key))) return 'timed out'
+      if (this.#late.has(key)) return 'replied late'
       const sent = this.#publishedAtEnd - 2 * stored.indexOf(key)
       return sent <= 0 ? 'in flight' : sent === 1 ? 'between its messages' : 'behind its messages'
     }
@@ -168,7 +168,7 @@ class Producer {
   }
 }
 
-const STAGES = ['not stored', 'in flight', 'between its messages', 'behind its messages', 'timed out']
+const STAGES = ['not stored', 'in flight', 'between its messages', 'behind its messages', 'replied late']
 
 /** In format 16, the replica of the client sends the messages, one by one. */
 const CASES = [16, FORMAT_VERSION].flatMap((format) =>
@@ -218,7 +218,7 @@ for (const [format, network, roundTripMs] of CASES) {
           volume('writes of interrupted producers', keys.length)
         }
         const stages = STAGES.filter((stage) => format === 16 || !stage.endsWith('its messages'))
-        const wanted = ['left open, timed out', ...stages.flatMap((stage) => [`reset, ${stage}`, `killed, ${stage}`])]
+        const wanted = ['left open, replied late', ...stages.flatMap((stage) => [`reset, ${stage}`, `killed, ${stage}`])]
         for (const stage of wanted) assert.ok(reached.has(stage), `no write was ${stage}`)
       },
       format,
