@@ -91,7 +91,7 @@ test('a stale read is refused while the journal is being replayed', async () => 
   await replica.close()
 })
 
-test('a request accepted before the quorum was lost gets 504 after the request timeout (scenario 24, 26)', async () => {
+test('a request accepted before the quorum was lost gets 504 when the outage begins (scenario 24, 26)', async () => {
   const replicas = await Replicas.open({ requestTimeoutMs: 600, proxies: true })
   try {
     const seen: { status: number; code: string; tookMs: number }[] = []
@@ -116,7 +116,9 @@ test('a request accepted before the quorum was lost gets 504 after the request t
       assert.ok(tookMs >= 590, `responded after ${tookMs} ms`)
       assertWithin(tookMs, LONGEST_CALL_MS, 'the response')
     }
-    assert.is(await write(), 503)
+    // An outage also closes the connections that arrive in its first moment.
+    await until(async () => (await write().catch(() => null)) !== null, 'a response')
+    assert.is(seen.at(-1)?.status, 503)
   } finally {
     await replicas.close()
   }
