@@ -1,5 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { NO_TIME } from '../../../../src/server/redis/resp/errors.ts'
+import { until } from '../../../support/until.ts'
 import { LiveCluster } from '../../../system/live/cluster.ts'
 import { Client } from '../compatibility/conversation.ts'
 
@@ -31,8 +33,15 @@ test('the scripts of three pipelines get different times, and the same ones when
   LiveCluster.use({ flags: ['--request-timeout-ms', '30000'] }, async (cluster) => {
     const replies = await atEach(cluster, async (client) => {
       await client.untilReply('time', /^\*2/)
-      client.write(`${STORING}\r\n`.repeat(COUNT))
-      return await client.replies(COUNT)
+      const replies: string[] = []
+      // Starved replicas can lose the agreed time for a moment, so the scripts that lack it are sent again.
+      await until(async () => {
+        const count = COUNT - replies.length
+        client.write(`${STORING}\r\n`.repeat(count))
+        replies.push(...(await client.replies(count)).filter((reply) => reply !== `-${NO_TIME}`))
+        return replies.length === COUNT
+      }, 'the agreed time')
+      return replies
     })
     assert.equal([...new Set(replies.flat())], [':1'])
     const stored = () => atEach(cluster, (client) => client.ask('smembers times'))
