@@ -218,7 +218,10 @@ for (const [format, network, roundTripMs] of CASES) {
           volume('writes of interrupted producers', keys.length)
         }
         const stages = STAGES.filter((stage) => format === 16 || !stage.endsWith('its messages'))
-        const wanted = ['left open, replied late', ...stages.flatMap((stage) => [`reset, ${stage}`, `killed, ${stage}`])]
+        const wanted = [
+          'left open, replied late',
+          ...stages.flatMap((stage) => [`reset, ${stage}`, `killed, ${stage}`]),
+        ]
         for (const stage of wanted) assert.ok(reached.has(stage), `no write was ${stage}`)
       },
       format,
