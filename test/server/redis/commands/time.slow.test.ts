@@ -1,6 +1,5 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { NO_TIME } from '../../../../src/server/redis/resp/errors.ts'
 import { until } from '../../../support/until.ts'
 import { LiveCluster } from '../../../system/live/cluster.ts'
 import { Client } from '../compatibility/conversation.ts'
@@ -8,6 +7,7 @@ import { Client } from '../compatibility/conversation.ts'
 const test = suite('TIME and the run ID of real processes')
 
 const COUNT = 5000
+const NO_TIME = /^-TRYAGAIN .*agreed (on the )?time/
 const STORING = `eval "local t = redis.call('time') return redis.call('sadd', KEYS[1], t[1] .. '.' .. t[2])" 1 times`
 
 /** Resolves with what `body` returns at each replica. */
@@ -38,7 +38,7 @@ test('the scripts of three pipelines get different times, and the same ones when
       await until(async () => {
         const count = COUNT - replies.length
         client.write(`${STORING}\r\n`.repeat(count))
-        replies.push(...(await client.replies(count)).filter((reply) => reply !== `-${NO_TIME}`))
+        replies.push(...(await client.replies(count)).filter((reply) => !NO_TIME.test(reply)))
         return replies.length === COUNT
       }, 'the agreed time')
       return replies
