@@ -18,7 +18,7 @@ function mutant(name: string, file: string, from: string, to: string, test = TIM
 
 /** Defects that let the time go back, stand still, or take ever more memory. */
 export const KEY_TIMES: readonly Mutant[] = [
-  mutant('a namespace ignores its keys', TIMES, ', this.#read.get(name) ?? 0)', ')'),
+  mutant('a namespace ignores its keys', TIMES, 'if (at < 2 * writes) us', 'if (false) us'),
   mutant('the floor is ignored', TIMES, 'let us = this.#floorUs', 'let us = 0'),
   mutant('a checkpoint omits them', BOOKKEEPING, 'times.latestUs + expired.latestUs === 0', 'times.latestUs >= 0'),
   mutant('they are never folded', BOOKKEEPING, 'times.size < MIN_TIMES', 'true'),
@@ -47,8 +47,8 @@ export const KEY_TIMES: readonly Mutant[] = [
   mutant(
     'a reader sees other readers',
     TIMES,
-    'of read) us = Math.max(us, this.#written',
-    'of read) us = Math.max(us, this.#read',
+    'us = Math.max(us, this.#written.get(name) ?? 0)',
+    'us = Math.max(us, (at < 2 * writes ? this.#written : this.#read).get(name) ?? 0)',
     ORDER_TEST,
   ),
 ]
