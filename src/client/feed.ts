@@ -79,11 +79,19 @@ export class Feed<Event = unknown> extends Collection {
 
   /**
    * Removes the events up to and including a position; the numbering continues. Rejects with code `feed_replaced` like
-   * {@link follow}, so that an old position does not remove the events of a new feed. It reads the events that it
-   * removes, page by page, oldest first; if it fails, call it again.
+   * {@link follow}, so that an old position does not remove the events of a new feed. It removes the oldest events
+   * first, in steps; if it fails, call it again.
    */
   async trim(through: string): Promise<void> {
     const seq = seqOf(through)
+    try {
+      let left = 1
+      while (left > 0) left = Number(await this.change('xcut', through))
+      if (left === 0) return
+    } catch (error) {
+      if ((error as CommandError).code !== ErrorCode.badCommand) throw error
+    }
+    // The event at the position is gone, or the cluster is below format 18, which introduces `xcut`.
     // `XTRIM` would also remove the events of a feed that replaces this one after the check. Their IDs differ.
     for (let limit = MAX_PAGE_EVENTS; ;) {
       let page: readonly (readonly [id: string])[]

@@ -103,6 +103,41 @@ test('a trim covers many events, and large ones', async () => {
   assert.equal(eventsOf(await db.feed('f').last(9)), [600])
 })
 
+test('a trim repeats a command of bounded size, and reads no event', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1 })
+  const db = await connect(cluster.replica(0))
+  for (const [count, expectedCommands] of [
+    [4096, 1],
+    [4097, 2],
+  ] as const) {
+    await run(db, ['delete', 'f'])
+    for (let left = count + 1; left > 0; left -= 1000) await run(db, ...appends(...numbers(Math.min(left, 1000))))
+    const [last, through] = (await db.feed('f').last(2)) as [FeedEntry, FeedEntry]
+    let commands = 0
+    const execute: typeof db.execute = (...args) => {
+      commands++
+      return db.execute(...args)
+    }
+    await new Feed({ execute }, 'f', () => db.watch('f')).trim(through.position)
+    assert.equal([commands, await db.feed('f').last(9)], [expectedCommands, [last]])
+  }
+})
+
+test('a trim works if the event at its position was deleted, and if the cluster lacks its command', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1 })
+  const db = await connect(cluster.replica(0))
+  await run(db, ...appends(...numbers(5)))
+  const [, second, , fourth] = (await take(db.feed('f').follow(), 5)) as FeedEntry[]
+  await run(db, ['redis', 'xdel', 'f', second?.position])
+  await db.feed('f').trim(second?.position as string)
+  assert.equal(eventsOf(await db.feed('f').last(9)), [5, 4, 3])
+  const renamed = (command: Uint8Array) =>
+    Buffer.from(Buffer.from(command).toString('latin1').replace('xcut', 'xxxx'), 'latin1')
+  const execute: typeof db.execute = (command, options) => db.execute(renamed(command), options)
+  await new Feed({ execute }, 'f', () => db.watch('f')).trim(fourth?.position as string)
+  assert.equal(eventsOf(await db.feed('f').last(9)), [5])
+})
+
 test('a feed that is begun again within one call has other positions', async () => {
   await using cluster = await testCluster({ machine, replicas: 1 })
   const db = await connect(cluster.replica(0))

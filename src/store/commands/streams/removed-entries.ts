@@ -7,6 +7,9 @@ import { compareIds, type Id, readId } from './stream-ids.ts'
 
 const ALL = Number.POSITIVE_INFINITY
 
+/** One `xcut` removes at most this many entries, because no allowance limits a deletion. */
+const MAX_CUT_ENTRIES = 4096
+
 /** The commands that remove stream entries, by ID or by trimming. */
 export const REMOVED_ENTRIES: Declarations = {
   xdel: {
@@ -61,6 +64,23 @@ export const REMOVED_ENTRIES: Declarations = {
       const count = trimmed(stream, trim)
       if (count > 0) stream.save()
       context.out.integer(count)
+    },
+  },
+  /** `Feed.trim` repeats this command. Unlike `XTRIM`, it spares a stream that has replaced the one with the ID. */
+  xcut: {
+    spec: [3, writes(1), 'write deletes internal'],
+    help: ['key id', 'Deletes the oldest entries up to an ID. Returns how many of them remain, or -1 without the ID.'],
+    event: 'xtrim',
+    since: 18,
+    run: (context) => {
+      const id = readId(context.text(0))
+      const found = context.find(context.keys[0], 'stream')
+      const stream = found === null ? null : new Stream(found)
+      if (stream === null || !stream.has(id)) return context.out.integer(-1)
+      const count = stream.rankOf(id) + 1
+      stream.entries.splice(0, Math.min(count, MAX_CUT_ENTRIES))
+      stream.save()
+      context.out.integer(Math.max(count - MAX_CUT_ENTRIES, 0))
     },
   },
 }
