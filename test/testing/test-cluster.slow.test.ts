@@ -215,6 +215,43 @@ test('a member can be removed', async () => {
   await cluster.close()
 })
 
+/** Virginia, Ireland, Tokyo and Sydney. */
+const REGIONS = [
+  [0, 70, 152, 200],
+  [70, 0, 205, 260],
+  [152, 205, 0, 110],
+  [200, 260, 110, 0],
+]
+
+test('a write takes the round trips of its site, and a follower follows the nearest member', async () => {
+  await using cluster = await testCluster({ machine: store, followers: 1, roundTripMs: REGIONS })
+  assert.equal([cluster.replicas.length, cluster.followers], [3, [cluster.replica(3)]])
+  assert.match(cluster.replica(3).status().following?.source ?? '', ':7103')
+  await cluster.replica(3).put('opens the connection', 'v')
+  for (const [id, expectedMs] of [70, 70, 152, 110 + 152].entries()) {
+    const beforeMs = cluster.now
+    await cluster.replica(id).put(`key ${id}`, 'v')
+    const extraMs = cluster.now - beforeMs - expectedMs
+    assert.ok(extraMs >= 0 && extraMs < 20, `a write at ${id} took ${extraMs} ms more than ${expectedMs}`)
+  }
+})
+
+test('a follower misses no write of a partition, however short that is', async () => {
+  for (const roundTripMs of [undefined, REGIONS]) {
+    await using cluster = await testCluster({ machine: store, followers: 1, roundTripMs })
+    for (const ms of [0, 50, 300, 6000]) {
+      await cluster.partition([3])
+      await cluster.replica(0).increment('count')
+      await cluster.advance(ms)
+      await cluster.heal()
+      const count = await cluster.replica(0).increment('count')
+      await cluster.advance(3000)
+      assert.is(await cluster.replica(3).get('count', { consistency: 'stale' }), `${count}`)
+    }
+    assert.is(cluster.replica(3).status().following?.loads, 1)
+  }
+})
+
 test('rejects invalid arguments', async () => {
   const one = list()
   const cluster = await testCluster({ machine: list })
@@ -225,6 +262,11 @@ test('rejects invalid arguments', async () => {
     [() => testCluster({ machine: () => one }), 'the same machine twice'],
     [() => testCluster({ machine: list, replicas: 0 }), 'invalid replicas'],
     [() => testCluster({ machine: list, seed: 0.5 }), 'invalid seed'],
+    [() => testCluster({ machine: list, roundTripMs: 70 as never }), 'invalid roundTripMs: must have a row'],
+    [() => testCluster({ machine: list, replicas: 1, followers: 1, roundTripMs: [[0]] }), 'each of the 2 replicas'],
+    [() => testCluster({ machine: list, replicas: 2, roundTripMs: [[0, 1], [1]] }), 'a row and a column'],
+    [() => testCluster({ machine: list, replicas: 1, roundTripMs: [[-1]] }), 'invalid roundTripMs[0][0]'],
+    [() => testCluster({ machine: list, replicas: 1, roundTripMs: [['1' as never]] }), 'got string'],
     [() => testCluster({ machine: list, requestTimeoutMs: 0 }), 'invalid requestTimeoutMs'],
     [() => testCluster({ machine: list, onFailure: 1 as never }), 'invalid onFailure'],
     [() => testCluster({ machine: list, data: 'here' } as never), 'data'],

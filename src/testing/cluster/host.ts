@@ -53,7 +53,7 @@ export class Host<Machine extends StateMachine> {
   /**
    * Starts a replica on the disk, as `Replica.open` does. The host must be off, and stays off if this rejects.
    *
-   * @param reach for a follower: returns the member at a URL, or null while that is down or cut off
+   * @param reach how a follower reaches the members
    */
   async start(options: ReplicaOptions<Machine>, reach: Reach = () => null): Promise<void> {
     const { time, random, network } = this.#surroundings

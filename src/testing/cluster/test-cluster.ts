@@ -41,7 +41,14 @@ export interface TestClusterOptions<Machine extends StateMachine = StateMachine>
   readonly followers?: number | undefined
   /** Decides the delays of the network and the disks, and what a crash loses: 0 to 2³² − 1. Default 1. */
   readonly seed?: number | undefined
+  /**
+   * `roundTripMs[a][b]` is added to each round trip between the replicas or followers with the ids `a` and `b`: a square
+   * table in ms, as for `epaxos plan`. A follower prefers the nearest member. By default, all are on one LAN.
+   */
+  readonly roundTripMs?: RoundTrips | undefined
 }
+
+type RoundTrips = readonly (readonly number[])[]
 
 /**
  * Real replicas in one process, on a network, disks and a clock in memory. Time is virtual: it passes while a call is
@@ -53,8 +60,9 @@ export interface TestClusterOptions<Machine extends StateMachine = StateMachine>
 export interface TestCluster<Machine extends StateMachine = StateMachine> {
   /** Returns the replica with an id from 0. After a crash it is closed, and a restart replaces it with a new object. */
   replica(id: number): Replica<Machine>
-  /** The current {@link replica} of each member, and of each follower. */
+  /** The current {@link replica} of each member. */
   readonly replicas: readonly Replica<Machine>[]
+  /** The current {@link replica} of each follower. */
   readonly followers: readonly Replica<Machine>[]
   /** The wall-clock time of the replicas, in ms since 1970. It starts at 2030-01-01. */
   readonly now: number
@@ -101,17 +109,19 @@ export interface TestCluster<Machine extends StateMachine = StateMachine> {
 export async function testCluster<Machine extends StateMachine>(
   options: TestClusterOptions<Machine>,
 ): Promise<TestCluster<Machine>> {
-  assertNames('testCluster', options, ['machine', 'replicas', 'followers', 'seed', ...SHARED], ErrorCode.configuration)
-  const { machine, replicas = 3, followers = 0, seed = 1, ...shared } = options
+  const names = ['machine', 'replicas', 'followers', 'seed', 'roundTripMs', ...SHARED]
+  assertNames('testCluster', options, names, ErrorCode.configuration)
+  const { machine, replicas = 3, followers = 0, seed = 1, roundTripMs, ...shared } = options
   assertInteger('replicas', replicas, 1, MAX_REPLICAS)
   assertInteger('followers', followers, 0, MAX_FOLLOWERS)
   assertInteger('seed', seed, 0, 2 ** 32 - 1)
+  const delays = oneWayDelays(roundTripMs, replicas + followers)
   if (shared.onFailure !== undefined && typeof shared.onFailure !== 'function')
     throw invalid(`onFailure: must be a function, got ${typeof shared.onFailure}`)
   const nextMachine = machinesOf(machine)
   // The first engine of a process takes real time to compile, during which virtual time must not pass.
   await loadEngine({ replicas })
-  const cluster = new Cluster(replicas, followers, new Random(seed), shared, nextMachine)
+  const cluster = new Cluster(replicas, delays, new Random(seed), shared, nextMachine)
   await cluster.start()
   return cluster
 }
@@ -128,6 +138,8 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   readonly #hosts: readonly Host<Machine>[]
   /** The number of hosts that have members. The others have followers. */
   readonly #members: number
+  /** The delays in ms between the hosts, by their ids. */
+  readonly #delays: readonly number[][]
   readonly #options: SharedOptions
   /** The release that is deployed on each host. */
   readonly #releases: Release<Machine>[]
@@ -136,16 +148,17 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   #closing: Promise<void> | null = null
   readonly #failures: Error[] = []
 
-  constructor(replicas: number, followers: number, random: Random, options: SharedOptions, release: Release<Machine>) {
+  constructor(replicas: number, delays: number[][], random: Random, options: SharedOptions, release: Release<Machine>) {
     const time = this.#time
     const network = new MemoryNetwork({
       schedule: (ms, action) => time.after(ms, action),
-      delayMs: () => 0.2 + 1.8 * random.next(),
+      delayMs: (from, to) => (delays[from]?.[to] ?? 0) + 0.2 + 1.8 * random.next(),
       random: random.next,
     })
     this.#network = network
     this.#members = replicas
-    this.#hosts = Array.from({ length: replicas + followers }, () => new Host<Machine>({ time, network, random }))
+    this.#delays = delays
+    this.#hosts = delays.map(() => new Host<Machine>({ time, network, random }))
     this.#options = options
     this.#releases = this.#hosts.map(() => release)
   }
@@ -264,10 +277,12 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
     const peers = Array.from({ length: this.#members }, (_, at) => `127.0.0.1:${7101 + at}`)
     if (id < this.#members)
       return await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })
-    const follow = peers.map((peer) => `ws://${peer}/client`)
+    const urls = peers.map((peer) => `ws://${peer}/client`)
+    const delayTo = (url: string) => this.#delays[id]?.[urls.indexOf(url)] as number
+    const follow = urls.toSorted((one, other) => delayTo(one) - delayTo(other))
     const reach = (url: string) => {
-      const member = follow.indexOf(url)
-      return this.#reaches(id, member) ? this.#host(member).replica : null
+      const member = urls.indexOf(url)
+      return this.#reaches(id, member) ? { member: this.#host(member).replica, delayMs: delayTo(url) } : null
     }
     await this.#host(id).start({ ...options, follow, onFailure }, reach)
   }
@@ -304,6 +319,20 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
     }
     return null
   }
+}
+
+/** Returns the delay in ms from each host to each other one. The two directions of a measured table may differ. */
+function oneWayDelays(roundTripMs: RoundTrips | undefined, hosts: number): number[][] {
+  const ids = Array.from({ length: hosts }, (_, id) => id)
+  const isRow = (row: unknown) => Array.isArray(row) && row.length === hosts
+  if (roundTripMs !== undefined && !(isRow(roundTripMs) && ids.every((id) => isRow(roundTripMs[id]))))
+    throw invalid(`roundTripMs: must have a row and a column for each of the ${hosts} replicas and followers`)
+  const tripMs = (from: number, to: number) => {
+    const ms = roundTripMs === undefined ? 0 : (roundTripMs[from]?.[to] as number)
+    if (Number.isFinite(ms) && ms >= 0) return ms
+    throw invalid(`roundTripMs[${from}][${to}]: must be a finite number of 0 or more, got ${shown(ms)}`)
+  }
+  return ids.map((from) => ids.map((to) => (tripMs(from, to) + tripMs(to, from)) / 4))
 }
 
 function assertInteger(name: string, value: number, min: number, max: number): void {
