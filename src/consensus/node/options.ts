@@ -136,9 +136,10 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> ext
   readonly memoryLimitBytes?: number
   /**
    * The growth of the journal, in bytes, after which a checkpoint is taken; at least 1,024. It is raised to the size of
-   * the last checkpoint, and limited to a sixteenth of the disk. By default it is 67,108,864 (64 MiB), and a state that
-   * is smaller than that may also be checkpointed after 2,700 batches. Either comes up to a quarter earlier, at
-   * random. A checkpoint is also taken once commands have run for 1 s per 8 MiB of this interval, and at least 10 s.
+   * the last checkpoint (three times that for values above 32 KiB), and limited to a sixteenth of the disk. By default
+   * it is 67,108,864 (64 MiB), and a state that is smaller than that may also be checkpointed after 2,700 batches.
+   * Either comes up to a quarter earlier, at random. A checkpoint is also taken once commands have run for 1 s per
+   * 8 MiB of this interval, and at least 10 s.
    */
   readonly checkpointIntervalBytes?: number
   /**

@@ -295,9 +295,10 @@ function firstGroup(pending: readonly Uint8Array[]): Uint8Array[] {
 
 /**
  * Small enough for three replicas on a laptop: an idle journal has one active segment and one preallocated. Segments
- * are smaller on disks below 512 MiB.
+ * are smaller on disks below 520 MiB. The rest of a segment is written in vain if the next frame does not fit, so it
+ * has room for four of the largest values with their records.
  */
-const SEGMENT_BYTES = 4 << 20
+const SEGMENT_BYTES = (4 << 20) + (64 << 10)
 const SEGMENTS_PER_DISK = 128
 
 export interface FileJournalOptions {

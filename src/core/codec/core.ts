@@ -1,10 +1,19 @@
+import { writeU32 } from '../base/bytes.ts'
 import { EpaxosError } from '../base/errors.ts'
 import { isFootprint } from '../engine/footprint.ts'
 import type { ClusterVersion } from '../protocol/cluster-version.ts'
 import type { Membership } from '../protocol/membership.ts'
-import { type Accept, type AnyMessage, CommandKind, MessageType, Phase, type RecoverOk } from '../protocol/messages.ts'
+import {
+  type Accept,
+  type AnyMessage,
+  batchBytes,
+  CommandKind,
+  MessageType,
+  Phase,
+  type RecoverOk,
+} from '../protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../protocol/records.ts'
-import { crc32, eachMessage } from './frame.ts'
+import { crc32, eachMessage, SEAL_BYTES, seal } from './frame.ts'
 import { read as readRecord, write as writeRecord } from './generated/journal.ts'
 import { read as readMessage, write as writeMessage } from './generated/peer.ts'
 import { MAX_RECORDS, malformed, tooLarge } from './primitives/limits.ts'
@@ -13,16 +22,40 @@ import { Writer } from './primitives/writer.ts'
 
 /** Encodes and decodes the peer messages and journal records of the protocol core. */
 
-const writer = new Writer()
+const shared = new Writer()
+
+/**
+ * From this size, batches get a writer that has room for them, and whose memory is the result. The shared one would
+ * grow, and be copied. A new large buffer costs about eight times as much as copying its bytes.
+ */
+const LARGE_BYTES = 128 << 10
+
+/** The room for the other fields of a message or record. A writer grows if that is not enough. */
+const FIELDS_BYTES = 512
+
+function batchBytesOf(item: AnyMessage | JournalRecord): number {
+  return 'batch' in item && item.batch !== null ? batchBytes(item.batch) : 0
+}
 
 /**
  * Returns the size-prefixed message, ready for {@link frame}. The caller owns the bytes, and they never change, so a
  * message can be encoded once and sent to every peer. Throws `too_large` if a batch or list exceeds its limit.
  */
 export function encodeMessage(message: AnyMessage): Uint8Array {
-  writer.start()
+  shared.start()
+  writeMessage(shared, message)
+  return shared.finish()
+}
+
+/** Returns a sealed frame with only this message. Unlike `sealedFrames`, it copies a large batch once. */
+export function encodeSealed(message: AnyMessage, epoch: number): Uint8Array {
+  const writer = new Writer(batchBytesOf(message) + FIELDS_BYTES)
+  // The seal has two words, and the size of the message follows.
+  writer.open(0, 0, 0)
   writeMessage(writer, message)
-  return writer.finish()
+  const bytes = writer.view()
+  writeU32(bytes, SEAL_BYTES, bytes.length - SEAL_BYTES - 4)
+  return seal(bytes, epoch)
 }
 
 /**
@@ -96,6 +129,11 @@ const IDENTIFIER = 0x4a58_5045
 /** Encodes the records as one journal value. The caller owns the bytes. Throws `too_large` if a limit is exceeded. */
 export function encodeRecords(records: readonly JournalRecord[], { format }: ClusterVersion): Uint8Array {
   if (records.length > MAX_RECORDS) throw tooLarge('records', records.length, MAX_RECORDS)
+  let bytes = 0
+  for (const record of records) bytes += batchBytesOf(record)
+  const fieldBytes = FIELDS_BYTES * records.length
+  // The value keeps its unused room alive, so that must be a small part of it.
+  const writer = bytes < LARGE_BYTES + 8 * fieldBytes ? shared : new Writer(bytes + fieldBytes)
   writer.open(IDENTIFIER, format, records.length)
   for (const record of records) {
     const header = writer.skip(RECORD_HEADER_WORDS)
@@ -103,7 +141,7 @@ export function encodeRecords(records: readonly JournalRecord[], { format }: Clu
     const flatbuffer = writer.since(header + RECORD_HEADER_WORDS)
     writer.patch(header, flatbuffer.length, crc32(flatbuffer))
   }
-  return writer.copy()
+  return writer === shared ? writer.copy() : writer.view()
 }
 
 /**

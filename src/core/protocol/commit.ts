@@ -1,3 +1,4 @@
+import { equalBytes } from '../base/bytes.ts'
 import type { Vector } from '../engine/engine.ts'
 import { assert, contradiction } from './assert.ts'
 import type { Context } from './context.ts'
@@ -204,11 +205,8 @@ function contradicts(context: Context, instance: Instance, { command, deps, batc
   if (command === CommandKind.noop) return false
   if (!equal(instance.deps as Vector, deps)) return true
   const own = batch === null ? null : batchOf(context, instance)
-  return batch !== null && own !== null && !sameBytes(own.commands, batch.commands)
-}
-
-function sameBytes(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, i) => byte === b[i])
+  if (batch === null || own === null) return false
+  return !equalBytes(own.commands, 0, own.commands.length, batch.commands, 0, batch.commands.length)
 }
 
 /** Requests a missing batch from the sender of a message that omitted it, unless that peer has reported Truncated. */

@@ -1,7 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { decodeFrame, encodeMessage } from '../../../src/core/codec/core.ts'
-import { frame } from '../../../src/core/codec/frame.ts'
+import { decodeFrame, encodeMessage, encodeSealed } from '../../../src/core/codec/core.ts'
+import { frame, sealedFrames } from '../../../src/core/codec/frame.ts'
 import {
   MAX_BATCH_BYTES,
   MAX_CONFLICTS,
@@ -239,5 +239,19 @@ for (const [what, make] of forbidden) {
     }
   })
 }
+
+test('a message that is sealed while it is encoded has the bytes of its sealed frame', () => {
+  const random = new Random(seed)
+  for (const [name, type] of messageTypes) {
+    for (const replicas of [3, 16]) {
+      const sample = message(random, type, replicas)
+      const large = { ...batch(random), commands: new Uint8Array(300_001).fill(7) }
+      for (const one of [sample, 'batch' in sample ? { ...sample, batch: large } : sample]) {
+        const [expected] = sealedFrames([encodeMessage(one)], 5) as [Uint8Array]
+        assert.is(Buffer.compare(encodeSealed(one, 5), expected), 0, `${name}, seed ${seed}`)
+      }
+    }
+  }
+})
 
 test.run()

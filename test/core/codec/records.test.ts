@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { decodeRecord, decodeRecords, encodeRecords } from '../../../src/core/codec/core.ts'
@@ -170,6 +171,22 @@ test('large values are intact, and the caller owns their bytes', () => {
   const bad = { ...record(random, RecordType.pre, 3), batch: tooLarge } as JournalRecord
   throws(() => encodeRecords([small, bad], OWN_CLUSTER_VERSION), 'too_large')
   assert.equal(decoded(encodeRecords([small], OWN_CLUSTER_VERSION), 3), [small])
+})
+
+test('a value with large batches owns its bytes, and retains little more', () => {
+  const random = new Random(seed)
+  const cases = [[100 << 10], [150 << 10], [1 << 20, 3, 1 << 20], [MAX_BATCH_BYTES], new Array(2000).fill(100)]
+  const encoded = cases.map((sizes) => {
+    const records = sizes.map((size) => {
+      const commands = new Uint8Array(size).fill(1 + random.below(255))
+      return { ...record(random, RecordType.pre, 16), batch: { footprint: Uint32Array.of(1, 2, 3), commands } }
+    })
+    return { records, value: encodeRecords(records, OWN_CLUSTER_VERSION) }
+  })
+  for (const { records, value } of encoded) {
+    assert.ok(isDeepStrictEqual(decoded(value, 16), records), `seed ${seed}`)
+    assert.ok(value.buffer.byteLength < 1.125 * value.length)
+  }
 })
 
 test.run()

@@ -79,13 +79,15 @@ function areSame(`,
   },
   {
     file: 'consensus/node/member/transfers.ts',
-    from: 'sealedFrames([encodeMessage(message)], this',
-    to: 'sealedFrames([turned(encodeMessage(message), this.#options.members)], this',
+    from: 'encodeSealed(message, this.#options.members.epoch)',
+    to: 'sealedFrames([turned(encodeMessage(message), this.#options.members)], this.#options.members.epoch)[0]',
   },
   {
     file: 'consensus/node/member/transfers.ts',
-    from: 'import { sealedFrames }',
-    to: "import { turned } from './peer-frames.ts'\nimport { sealedFrames }",
+    from: 'import { encodeSealed }',
+    to: `import { turned } from './peer-frames.ts'
+import { sealedFrames } from '../../../core/codec/frame.ts'
+import { encodeMessage }`,
   },
   // Records, and the core in checkpoints.
   {

@@ -29,6 +29,13 @@ const BYTES_PER_EXECUTION_MS = 8 << 10
 /** See {@link CheckpointLimits.minInstances}. */
 const BYTES_PER_INSTANCE = 1 << 10
 
+/**
+ * Large values are replayed almost as fast as they are loaded, so the journal may grow by this many times the state.
+ * The journal counts as large values if it has this many bytes for each command, and for each ms of execution: one
+ * command can also carry many small values.
+ */
+const LARGE_VALUES = { growth: 3, bytesPerCommand: 32 << 10, bytesPerMs: 128 << 10 }
+
 /** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
 
@@ -56,6 +63,7 @@ interface Point {
   /** Bytes appended to the journal. */
   readonly bytes: number
   readonly instances: number
+  readonly commands: number
   readonly executionMs: number
 }
 
@@ -86,7 +94,7 @@ export class Checkpointer implements TurnPart {
   readonly #trimmer: JournalTrimmer
   #writing: CheckpointInProgress | null = null
   /** The counters at the last checkpoint. */
-  #point: Point = { bytes: 0, instances: 0, executionMs: 0 }
+  #point: Point = { bytes: 0, instances: 0, commands: 0, executionMs: 0 }
   /** The fraction of the thresholds at which the next checkpoint is due. */
   #dueShare: number
   /** The time spent on execution since the start, including the replay of the journal. */
@@ -155,7 +163,7 @@ export class Checkpointer implements TurnPart {
 
   /** @param bytes the size of the replayed journal after the last checkpoint */
   replayed(bytes: number): void {
-    this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0, executionMs: 0 }
+    this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0, commands: 0, executionMs: 0 }
     // A crash may have lost the cut after an install. The record of this start follows it, and precedes every link.
     if (!this.#options.hasState) void this.cutJournal()
   }
@@ -386,7 +394,8 @@ export class Checkpointer implements TurnPart {
     if (this.#lacksState) return true
     if (this.#options.core.openBatches?.delaysCheckpoints === true) return false
     const grownBytes = this.#grownBytes / this.#dueShare
-    if (grownBytes >= this.#dueBytes) return true
+    if (grownBytes >= this.#dueBytes(1) && (!this.#hasLargeValues || grownBytes >= this.#dueBytes(LARGE_VALUES.growth)))
+      return true
     if (this.#executionMs - this.#point.executionMs >= this.#dueExecutionMs) return true
     const { executor, machine, limits } = this.#options
     const instances = (executor.counts.instances - this.#point.instances) / this.#dueShare
@@ -398,15 +407,22 @@ export class Checkpointer implements TurnPart {
     )
   }
 
-  get #dueBytes(): number {
+  get #hasLargeValues(): boolean {
+    const commands = this.#options.executor.counts.commands - this.#point.commands
+    const ms = this.#executionMs - this.#point.executionMs
+    return this.#grownBytes >= Math.max(commands * LARGE_VALUES.bytesPerCommand, ms * LARGE_VALUES.bytesPerMs)
+  }
+
+  /** The growth of the journal at which a checkpoint is due, if it may grow by this multiple of the state. */
+  #dueBytes(growth: number): number {
     return Math.min(
-      Math.max(this.#options.limits.minBytes, this.#lastBytes),
+      Math.max(this.#options.limits.minBytes, growth * this.#lastBytes),
       this.share.smallestBytes(this.#lastBytes) / 2,
     )
   }
 
   get #dueExecutionMs(): number {
-    return Math.max(MIN_EXECUTION_MS, this.#dueBytes / BYTES_PER_EXECUTION_MS)
+    return Math.max(MIN_EXECUTION_MS, this.#dueBytes(1) / BYTES_PER_EXECUTION_MS)
   }
 
   #begin(nowMs: number): void {
@@ -461,7 +477,8 @@ export class Checkpointer implements TurnPart {
     }
     this.#wanted.begun()
     this.#dueShare = drawShare(this.#options)
-    this.#point = { bytes: journalWriter.bytes, instances: executor.counts.instances, executionMs: this.#executionMs }
+    const { instances, commands } = executor.counts
+    this.#point = { bytes: journalWriter.bytes, instances, commands, executionMs: this.#executionMs }
     this.#options.arm()
   }
 
@@ -508,7 +525,7 @@ export class Checkpointer implements TurnPart {
   }
 
   #trim(nowMs: number): void {
-    this.#trimmer.trim(nowMs, this.#number, this.#executionMs, this.#dueBytes, this.#dueExecutionMs)
+    this.#trimmer.trim(nowMs, this.#number, this.#executionMs, this.#dueBytes(1), this.#dueExecutionMs)
   }
 }
 

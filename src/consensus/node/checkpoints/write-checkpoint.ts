@@ -161,7 +161,10 @@ export async function writeFirstCheckpoint({ execution, ...options }: FirstCheck
 
 /** When a checkpoint is taken, and how much of it is written in a turn. */
 export interface CheckpointLimits {
-  /** A checkpoint is due when the journal has grown by this much, or by the size of the last one if that is larger. */
+  /**
+   * A checkpoint is due when the journal has grown by this much, or by the size of the last one if that is larger.
+   * Large values may take a multiple of that size.
+   */
   readonly minBytes: number
   /**
    * The time of a replay depends more on instances than on bytes. So after this many executed instances, a checkpoint

@@ -1,5 +1,4 @@
-import { encodeMessage } from '../../../core/codec/core.ts'
-import { sealedFrames } from '../../../core/codec/frame.ts'
+import { encodeSealed } from '../../../core/codec/core.ts'
 import { MAX_EARLY_FOOTPRINT_WORDS, MAX_TRANSFERS } from '../../../core/codec/primitives/limits.ts'
 import type { InstanceId } from '../../../core/engine/engine.ts'
 import type { CoreHandle } from '../../../core/protocol/handle.ts'
@@ -248,10 +247,8 @@ export class Transfers {
 
   /** Adds a frame to those of this turn, and returns the offset of its end. */
   #queue(peer: PeerTransfers, message: InstanceMessage): number {
-    if (this.#last?.message !== message) {
-      const [frame] = sealedFrames([encodeMessage(message)], this.#options.members.epoch) as [Uint8Array]
-      this.#last = { message, frame }
-    }
+    if (this.#last?.message !== message)
+      this.#last = { message, frame: encodeSealed(message, this.#options.members.epoch) }
     const { frame } = this.#last
     if (peer.arrived === peer.offset) peer.headSinceMs = this.#options.core.nowMs
     peer.frames.push(frame)

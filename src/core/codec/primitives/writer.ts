@@ -47,12 +47,18 @@ export function shape(identifier: number, type: number, size: number, offsets: r
  */
 export class Writer {
   readonly #copies = new Slab()
-  #words = new Uint32Array(SLAB_BYTES >>> 2)
-  #bytes = new Uint8Array(this.#words.buffer)
+  #words: Uint32Array
+  #bytes: Uint8Array
   #from = 0
   /** Where the next field of the table goes. */
   #next = 0
   #end = 0
+
+  /** @param bytes the size of its first slab */
+  constructor(bytes = SLAB_BYTES) {
+    this.#words = new Uint32Array(bytes >>> 2)
+    this.#bytes = new Uint8Array(this.#words.buffer)
+  }
 
   /** Allocates a slab with space for `words` more words, and moves the unfinished piece there. */
   #grow(words: number): void {

@@ -141,6 +141,34 @@ test('a large state waits until the journal reaches its size, if there were few 
   await close()
 })
 
+for (const [what, valueBytes, slowMs, growth] of [
+  ['large values', 100_000, 0, 3],
+  ['small values', 10_000, 0, 1],
+  ['large commands that are slow', 100_000, 2, 1],
+] as const) {
+  test(`with ${what}, the journal reaches ${growth} times the size of the state`, async () => {
+    const machine = new KeyValueMachine()
+    const { time, rates, until, put, close } = await opened(1_000_000, 1000, Number.POSITIVE_INFINITY, 1, machine)
+    const apply = machine.apply.bind(machine)
+    machine.apply = (...args) => {
+      time.now += slowMs
+      apply(...args)
+    }
+    const write = async (share: number) => {
+      await put((share * 2_000_000) / valueBytes, 'x'.repeat(valueBytes))
+      await time.run(time.now + 5000)
+    }
+    await write(1)
+    await until(() => rates.length === 1)
+    for (let left = growth; left > 1; left--) await write(1)
+    await write(0.9)
+    assert.is(rates.length, 1)
+    await write(0.2)
+    await until(() => rates.length === 2)
+    await close()
+  })
+}
+
 for (const isIncremental of [true, false]) {
   test(`one instance per KiB of state ${isIncremental ? 'is' : 'is not'} enough, by \`incremental\``, async () => {
     const machine = new KeyValueMachine()

@@ -115,7 +115,7 @@ export const DURABILITY: readonly Mutant[] = [
   },
   {
     name: 'a journal value is written over before it is on the disk',
-    patches: [{ file: 'core/codec/core.ts', from: '  return writer.copy()\n', to: '  return writer.since(0)\n' }],
+    patches: [{ file: 'core/codec/core.ts', from: '? writer.copy() :', to: '? writer.since(0) :' }],
     detector: { by: 'simulator' },
   },
 ]
