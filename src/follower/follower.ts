@@ -20,6 +20,7 @@ import {
   type Login,
   MAX_LOCAL_AGE_MS,
   type Members,
+  ONLY_USERS,
   OUTAGE_SILENCE_MS,
   type QuickStatus,
   type ReadMode,
@@ -84,6 +85,7 @@ export class Follower implements Service, FollowerPort {
   readonly lastNotice = null
   readonly isExecutedByAll = () => false
   isMachineClosed = false
+  admitsNoClient = false
   readonly #parts: FollowerParts
   readonly #onFailure: (error: Error) => void
   readonly #gate: MachineGate
@@ -390,7 +392,11 @@ export class Follower implements Service, FollowerPort {
       server: 'node',
       journal: null,
       ...this.security.status,
-      warnings: [...this.security.warnings, ...(isRefused ? [WRONG_SECRET] : [])],
+      warnings: [
+        ...this.security.warnings,
+        ...(isRefused ? [WRONG_SECRET] : []),
+        ...(this.admitsNoClient ? [ONLY_USERS] : []),
+      ],
       followers: [],
       following: { source, ageMs: ageMs === null ? null : Math.ceil(ageMs), loads: this.#replicator.loads },
     }

@@ -162,7 +162,7 @@ test('stops if an instance has another effect than on its source', async () => {
   throws(() => cluster.replica(FOLLOWER).readStale(getCommand('n')), /shutting down/)
 })
 
-test('the automatic upgrade waits for an older follower, which a manual one stops', async () => {
+test('the automatic upgrade waits for an older follower, and a manual one stops it only by force', async () => {
   const failures: Error[] = []
   const options = { machine: adding(1), followers: 2, upgradeAfterMs: 1000 }
   await using cluster = await testCluster({ ...options, onFailure: (error) => failures.push(error) })
@@ -170,10 +170,30 @@ test('the automatic upgrade waits for an older follower, which a manual one stop
   await cluster.advance(5000)
   assert.is(cluster.replica(0).machineVersion, 0)
   assert.match(cluster.replica(0).status().warnings.join(), 'waits at most a week')
-  await cluster.replica(0).change({ kind: 'upgrade' })
+  for (const member of cluster.replicas) {
+    const { code, message } = await failureOf(member.change({ kind: 'upgrade' }))
+    assert.is(code, 'bad_change')
+    assert.match(message, /would stop the followers .* or use force/)
+  }
+  // The refusal leaves the rollback open.
+  await cluster.deploy(adding(1), [2])
+  await cluster.deploy(adding(1, 1), [2])
+  await cluster.replica(0).change({ kind: 'upgrade' }, true)
   await cluster.advance(1000)
   assert.equal([cluster.replica(FOLLOWER).machineVersion, following(cluster).loads], [1, 1])
   assert.match(failures.join(), 'start it with a newer release')
+})
+
+test('an upgrade needs no force as soon as the older follower has the release, or is down', async () => {
+  for (const isDown of [false, true]) {
+    await using cluster = await testCluster({ machine: adding(1), followers: 1 })
+    await cluster.deploy(adding(1, 1), [0, 1, 2])
+    assert.is((await failureOf(cluster.replica(2).change({ kind: 'upgrade' }))).code, 'bad_change')
+    await (isDown ? cluster.crash(FOLLOWER) : cluster.deploy(adding(1, 1), [FOLLOWER]))
+    await cluster.advance(10)
+    await cluster.replica(2).change({ kind: 'upgrade' })
+    assert.is(cluster.replica(2).machineVersion, 1)
+  }
 })
 
 test('stops if the state exceeds its memory, and never lowers the limit of the cluster', async () => {

@@ -184,8 +184,16 @@ test('Redis clients read, and get an error that names a member for the rest', as
   assert.is(await client.ask('get r'), '$1 v')
   assert.is(replica.metrics().followerForwarded, forwarded)
   const refused = {
-    '-READONLY': ['set r x', 'lpop l', 'blpop l 1', 'getex r', 'flushall', 'eval "return 1" 0', 'spublish c m'],
-    '-ERR': ['subscribe chat', 'psubscribe *', 'time', 'xread block 1 streams s 0', 'client list', 'config set a b'],
+    '-READONLY': [
+      'set r x',
+      'lpop l',
+      'blpop l 1',
+      'getex r',
+      'flushall',
+      'xreadgroup group g c streams s >',
+      'spublish c m',
+    ],
+    '-ERR': ['subscribe chat', 'psubscribe *', 'client list', 'config set notify-keyspace-events A maxmemory 1'],
     '-IDONTKNOW': ['sentinel get-master-addr-by-name mymaster'],
   }
   for (const [prefix, commands] of Object.entries(refused)) {
@@ -215,9 +223,95 @@ test('read-only scripts run for any reader, and neither write nor publish', asyn
   assert.is(await client.ask('xread streams block 0'), '*-1')
 })
 
+async function asRoot(): Promise<Client> {
+  const client = follower.redis()
+  assert.is(await client.ask(`auth root "${ANN.password}"`), '+OK')
+  return client
+}
+
+test('EVAL and EVALSHA run as reads, and get READONLY if the script writes', async () => {
+  const client = await asRoot()
+  await members.replica(1).put('t', 'v')
+  const read = `"return {redis.call('get', KEYS[1]), redis.call('strlen', ARGV[1])}"`
+  assert.is(await client.ask(`eval ${read} 1 t t`), '*2 $1 v :1')
+  const sha = (await client.ask(`script load ${read}`)).slice(-40)
+  assert.is(await client.ask(`evalsha ${sha} 1 t undeclared`), '*2 $1 v :0')
+  assert.match(await client.ask(`evalsha ${'0'.repeat(40)} 0`), /^-NOSCRIPT/)
+  const refusal = /-READONLY .*scripts that write: use a member, such as http:..127/
+  for (const call of ["call('set', 't', 'x')", "pcall('del', 't')", "call('publish', 't', 'x')"])
+    assert.match(await client.ask(`eval "return redis.${call}" 1 t`), refusal)
+  assert.match(await client.ask(`eval "return redis.call('lrange', 't', 0, 1)" 1 t`), /^-WRONGTYPE/)
+  client.write(`multi\r\nevalsha ${sha} 1 t t\r\neval "return redis.call('del', 't')" 1 t\r\nexec\r\n`)
+  assert.match((await client.replies(4))[3] as string, /^\*2 \*2 \$1 v :1 -READONLY/)
+  assert.is(await members.replica(0).get('t'), 'v')
+})
+
+test('TIME rises on a connection, also between scripts, and for a user who may read little', async () => {
+  const client = follower.redis()
+  await client.ask(`auth ann "${ANN.password}"`)
+  client.write(`time\r\ntime\r\neval "return redis.call('time')" 0\r\n`.repeat(20))
+  const times = (await client.replies(60)).map((reply) => {
+    const [, seconds, us] = /^\*2 \$10 (\d+) \$\d (\d+)$/.exec(reply) ?? assert.unreachable(reply) ?? []
+    return 1e6 * Number(seconds) + Number(us)
+  })
+  assert.equal(times, times.toSorted())
+})
+
+test('XREAD BLOCK returns what is there, waits for an entry, and times out', async () => {
+  await using db = await epaxos.connect(members.url(1), { secret: SECRET })
+  const [client, other] = [follower.redis(), await asRoot()]
+  await client.ask(`auth ann "${ANN.password}"`)
+  const first = await db.stream('a-log').add({ n: '1' })
+  assert.match(await client.ask('xread block 0 streams a-log 0'), first)
+  assert.is(await client.ask('xread block 20 streams a-log $'), '*-1')
+  assert.match(await client.ask('xread block 0 streams b-log $'), /^-NOPERM/)
+  for (const streams of ['a-log $', 'a-none a-log 0 $']) {
+    client.write(`xread block 0 streams ${streams}\r\n`)
+    await until(async () => /blocked_clients:1/.test(await other.ask('info clients')), 'the client to block')
+    const id = await db.stream('a-log').add({ n: '2' })
+    assert.match((await client.replies(1))[0] as string, new RegExp(`^\\*1 \\*2 \\$5 a-log \\*1 .*${id}`))
+  }
+})
+
+test('a follower that is cut off does not report that it is loading, and fails its reads at once', async () => {
+  const one = await Replicas.open({ count: 1, machine, durability: 'fsync' })
+  await using lost = await openFollower(one.urls, {})
+  await lost.replica.ready().finally(() => one.close())
+  await until(() => /behind/.test(lost.replica.notReady ?? ''), 'it to lag')
+  const client = lost.redis()
+  assert.match(await client.ask('info'), /loading:0.*master_link_status:down/s)
+  assert.match(await client.ask('get k'), /^-LOADING .*behind/)
+})
+
+test('a follower that can admit no client says what to do, until a user exists', async () => {
+  const one = await Replicas.open({
+    count: 1,
+    machine,
+    durability: 'fsync',
+    secret: SECRET,
+    followerSecret: FOLLOWER_SECRET,
+  })
+  try {
+    await using closed = await openFollower(one.urls, { followerSecret: FOLLOWER_SECRET })
+    const advice = /admits only users: add one at a member/
+    const warns = () => advice.test(closed.replica.status().warnings.join())
+    await until(warns, 'the warning')
+    for (const bearer of ['', SECRET]) assert.match(await http(closed.url, 'GET /status', bearer), advice)
+    await rejects(epaxos.connect(closed.url, { secret: SECRET }), ['unauthorized', advice])
+    for (const command of ['get k', `auth "${SECRET}"`]) assert.match(await closed.redis().ask(command), advice)
+    assert.not.match(await http(one.url(0), 'GET /status', ''), advice)
+    await addUser('ann', ['read'], one.url(0))
+    await until(() => !warns(), 'the warning to end')
+    assert.match(await http(closed.url, 'GET /kv/k', AS_ANN), /^404/)
+  } finally {
+    await one.close()
+  }
+})
+
 test('keyspace events and expiries arrive, and no local read shows an expired key', async () => {
   const [subscriber, reader] = [follower.redis(), follower.redis()]
   for (const client of [subscriber, reader]) await client.ask(`auth root "${ANN.password}"`)
+  assert.is(await subscriber.ask('config set NOTIFY-keyspace-events KEA'), '+OK')
   await subscriber.ask('psubscribe __key*__:e')
   await reader.ask('readonly')
   await members.replica(2).put('e', 'v', { ttlMs: 100 })

@@ -5,7 +5,7 @@ import { type ParsedInput, toggle } from '../base/settings.ts'
 
 const upgradeFlags = {
   ...clientFlags,
-  force: toggle('upgrade even if members are down or run the old binary; they need the new one to rejoin'),
+  force: toggle('upgrade even if members are down, or members or followers run the old binary; they need the new one'),
 } as const
 
 export const upgrade = {

@@ -295,7 +295,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * change came first, `not_ready`, `no_quorum`. Rejects with a `CommandError` with outcome `unknown` if the change may
    * have been applied.
    *
-   * @param force apply the change even if fewer than a quorum of the new members are up
+   * @param force apply the change even if fewer than a quorum of the new members are up, or an upgrade stops a follower
    */
   change(change: ChangeRequest, force = false): Promise<Members> {
     return this.#service.change(change, force)

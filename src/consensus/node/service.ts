@@ -399,7 +399,7 @@ export class ReplicaService implements Service {
       followers === ''
         ? 'run `epaxos upgrade`, or wait for the automatic upgrade (by default after a day)'
         : `first start the new version on the followers ${followers}, which an upgrade would stop; the automatic one ` +
-          'waits at most a week for them, and `epaxos upgrade` does not wait'
+          'waits at most a week for them, and `epaxos upgrade` needs `--force`'
     const todo = lacking.length === 0 ? next : `first start the new version on ${lacking.join(', ')}`
     const [current, highest] = [clusterVersionText(members.clusterVersion), clusterVersionText(upgrade.highest)]
     return [`the cluster is at ${current} and can be upgraded to ${highest}: ${todo}`]

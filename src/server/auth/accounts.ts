@@ -9,6 +9,7 @@ import {
   ANY_REQUESTER,
   type FollowerPort,
   type Login,
+  ONLY_USERS,
   type ReadMode,
   type Requester,
   type Requests,
@@ -112,6 +113,15 @@ export class Accounts {
   /** Whether every client that reaches the port has full access. */
   get isOpen(): boolean {
     return this.secrets === null && (this.#users?.size ?? 0) === 0 && this.#replica.follower?.isOpen !== false
+  }
+
+  /** Returns the message for a client without a valid secret. A follower that accepts no secret adds what to do. */
+  explained(message: string): string {
+    return this.#admitsOnlyUsers ? `${message} (${ONLY_USERS})` : message
+  }
+
+  get #admitsOnlyUsers(): boolean {
+    return this.secrets === null && isNeverOpen(this.#replica)
   }
 
   /** The principal of a client that has presented these bytes; null unless they are an accepted secret. */
@@ -258,6 +268,9 @@ export class Accounts {
     const isFewer = trusted < this.#trusted
     this.#trusted = trusted
     if (isFewer) this.#endInvalid()
+    const admitsNoClient = this.#admitsOnlyUsers && !this.#users?.size && follower.notReadable === null
+    if (admitsNoClient && !follower.admitsNoClient) this.#logger.warn({}, `refusing all clients; ${ONLY_USERS}`)
+    follower.admitsNoClient = admitsNoClient
   }
 
   #endInvalid(): void {

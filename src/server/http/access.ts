@@ -90,7 +90,7 @@ export class Access {
     const loading = this.#replica.follower?.notReadable
     if (loading) throw new EpaxosError(ErrorCode.notReady, loading.text)
     const why = 'missing or invalid credentials: send Authorization: Bearer SECRET, or Bearer USER:PASSWORD'
-    throw new EpaxosError(ErrorCode.unauthorized, why)
+    throw new EpaxosError(ErrorCode.unauthorized, accounts.explained(why))
   }
 
   #allow(text: string): void {

@@ -107,6 +107,7 @@ export interface Authenticator {
   readonly anonymous: Principal
   readonly secrets: Secrets
   administrator(secret: Uint8Array): Principal | null
+  explained(message: string): string
   computed<Result>(result: Promise<Result>): Promise<Result>
   challenge(name: string): Pick<Exchange, 'salt' | 'iterations'>
   prove(
@@ -391,7 +392,7 @@ export class ClientWebSockets {
       this.#refuse(
         connection,
         ErrorCode.unauthorized,
-        'missing or invalid credentials: a secret, or a username and password, is required',
+        this.#accounts.explained('missing or invalid credentials: a secret, or a username and password, is required'),
       )
   }
 

@@ -79,6 +79,7 @@ function trusting(entry: Authenticator['anonymous']): Authenticator {
     anonymous: entry,
     secrets: null,
     administrator: () => null,
+    explained: (message) => message,
     computed: (result) => result,
     challenge: noUsers,
     prove: noUsers,

@@ -42,8 +42,8 @@ export interface TestClusterOptions<Machine extends StateMachine = StateMachine>
   /** Decides the delays of the network and the disks, and what a crash loses: 0 to 2³² − 1. Default 1. */
   readonly seed?: number | undefined
   /**
-   * `roundTripMs[a][b]` is added to each round trip between the replicas or followers with the ids `a` and `b`: a square
-   * table in ms, as for `epaxos plan`. A follower prefers the nearest member. By default, all are on one LAN.
+   * `roundTripMs[a][b]` is added to each round trip between the replicas or followers with the ids `a` and `b`: a
+   * square table in ms, as for `epaxos plan`. A follower prefers the nearest member. By default, all are on one LAN.
    */
   readonly roundTripMs?: RoundTrips | undefined
 }

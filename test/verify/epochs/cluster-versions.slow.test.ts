@@ -57,10 +57,14 @@ test('the cluster does not upgrade automatically while one member disables that'
   assert.is(await settled(world, (world.replicas[0] as Replica).change(UPGRADE)), null)
 })
 
+/** An upgrade begins at once only if its member has been ready for long enough to know its followers. */
+const FOLLOWERS_KNOWN_MS = 3000
+
 test('a member that rolls back after reporting support for a version blocks the upgrade', async () => {
   const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of world.replicas) await restart(world, replica)
+  await world.run(FOLLOWERS_KNOWN_MS)
   // The replica is partitioned until it runs the old binary.
   for (const other of [zero, one]) world.network.cut(other.memberId, two.memberId, 'silent')
   const upgraded = zero.change(UPGRADE)
@@ -81,6 +85,7 @@ test('a replica that joins with the old binary between the two steps also blocks
   const world = await bootstrapped(3)
   const [zero, one, two] = world.replicas as [Replica, Replica, Replica]
   for (const replica of world.replicas) await restart(world, replica)
+  await world.run(FOLLOWERS_KNOWN_MS)
   const earlier = await startLearner(world)
   // The replica records the version immediately, but its confirmation is delayed.
   world.network.cut(two.memberId, zero.memberId, 'silent')

@@ -145,6 +145,8 @@ export interface FollowerPort {
   readonly notReadable: NotReady | null
   /** Whether the members need no authentication. */
   readonly isOpen: boolean
+  /** Set by the ports while no credentials exist that they would accept: see {@link ONLY_USERS}. */
+  admitsNoClient: boolean
   /** The login of the application that embeds the follower. */
   readonly ownLogin: Login
   /** Whether the members accept one of `Security.secrets`; undefined until one has been asked. */
@@ -154,6 +156,11 @@ export interface FollowerPort {
   /** The error, with code `read_only`, for what only members serve. It names one. */
   refusal(what: string): EpaxosError
 }
+
+/** What an operator must know if a follower has a follower secret, but not the cluster secret. */
+export const ONLY_USERS: string =
+  'this follower has no cluster secret, so it admits only users: add one at a member with `epaxos users add`, or ' +
+  'give it that secret (--secret-file); if the members need no login, start it without the follower secret'
 
 /** A follower, as a member that it is connected to sees it. */
 export interface FollowerStatus {

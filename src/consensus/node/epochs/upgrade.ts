@@ -52,6 +52,9 @@ const FOLLOWER_WAIT_MS = 7 * 86_400_000
 /** Such a follower still counts for this long after it was last connected, because it may be restarting. */
 const FOLLOWER_ABSENCE_MS = 600_000
 
+/** A follower dials a member once a second. So one that has just restarted knows its followers after this time. */
+const FOLLOWER_RETURN_MS = 2000
+
 /**
  * Upgrades the cluster version (protocol.md §11). A member may report that it supports a version and then be rolled
  * back to an older binary. So each member first records that its data directory requires the new version, and confirms
@@ -65,6 +68,8 @@ export class Upgrade {
   #retryMs = 0
   /** When a follower last lacked the {@link highest} version, in ms. */
   #followerLackedMs = Number.NEGATIVE_INFINITY
+  /** When this replica was first seen to be ready, in ms. */
+  #readyMs: number | null = null
   #stop = () => {}
 
   constructor(options: UpgradeOptions) {
@@ -90,19 +95,30 @@ export class Upgrade {
   /**
    * Resolves when this replica has started the next epoch at the {@link highest} version, or immediately if the cluster
    * already has it. Rejects with an `EpaxosError` and leaves the cluster version unchanged: `bad_change` if a member is
-   * down, runs an older binary or does not confirm; `not_ready`.
+   * down, runs an older binary or does not confirm, or if a connected follower would stop; `not_ready`.
    *
    * @param force n − f members are enough, and must include this one; the others need the new binary to rejoin
+   * @param mayStopFollowers followers that lack the version are no obstacle
    */
-  async run(force: boolean): Promise<void> {
-    const { node, reconfiguration, known, clock } = this.#options
+  async run(force: boolean, mayStopFollowers = force): Promise<void> {
+    const { node, reconfiguration, known, clock, followers } = this.#options
     node.assertReady()
+    const unheardMs = (this.#readyMs ?? clock.now()) + FOLLOWER_RETURN_MS - clock.now()
+    if (!mayStopFollowers && unheardMs > 0 && !isSameClusterVersion(this.highest, node.members.clusterVersion)) {
+      await pause(clock, unheardMs)
+      node.assertReady()
+    }
     const { highest, lacking } = this
     const { clusterVersion: version, quorums } = node.members
     if (isSameClusterVersion(highest, version)) return
     const mayLack = force && supports(known, highest) ? quorums.crashes : 0
     if (lacking.length > mayLack)
       throw incomplete(lacking, `must be up and run a binary that supports ${clusterVersionText(highest)}`)
+    const stopped = mayStopFollowers ? '' : followers.lacking(highest).join(', ')
+    if (stopped !== '') {
+      const todo = `first start a release that supports ${clusterVersionText(highest)} there, or use force`
+      throw new EpaxosError(ErrorCode.badChange, `the upgrade would stop the followers ${stopped}: ${todo}`)
+    }
     await this.#need(highest)
     const endMs = clock.now() + CONFIRM_TIMEOUT_MS
     // The membership may change during the wait.
@@ -186,6 +202,7 @@ export class Upgrade {
     if (!isSameClusterVersion(needs.requiredVersion, version)) this.#notify()
     if (timer.pending !== null && supports(version, timer.pending)) timer.reset()
     const nowMs = clock.now()
+    this.#readyMs ??= nowMs
     const { highest } = this
     const isHigher = !isSameClusterVersion(highest, version)
     const isUnanimous = this.lacking.length === 0 && all.every(({ id }) => cluster.reportOf(id)?.autoUpgrade ?? true)
@@ -195,7 +212,7 @@ export class Upgrade {
     if (nowMs - this.#followerLackedMs < FOLLOWER_ABSENCE_MS && timer.overdueMs < FOLLOWER_WAIT_MS) return
     this.#retryMs = nowMs + RETRY_MS
     logger.info(highest, 'starting an automatic upgrade: all members support a newer cluster version')
-    this.run(false).catch((error) => {
+    this.run(false, true).catch((error) => {
       if (!isSuperseded(error)) logger.warn({ error: (error as Error).message }, 'automatic cluster upgrade failed')
     })
   }

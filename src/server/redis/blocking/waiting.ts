@@ -115,9 +115,11 @@ export class BlockedClients {
 
   /**
    * Times a waiter out: it is woken with `timeout` once a read confirms that there is no data. Waiters share the read.
+   * A follower has no login for that read. It serves only `XREAD`, which may take effect at its last attempt.
    */
   end(waiter: BlockedClient): void {
-    this.#timedOut.add(waiter)
+    if (this.#replica.follower === undefined) this.#timedOut.add(waiter)
+    else waiter.woken('timeout')
   }
 
   #onTimedOut(waiter: BlockedClient, response: GroupResponse): void {

@@ -85,7 +85,8 @@ function check(command: RedisCommand, args: Args, { session, port }: CallContext
   // A follower that is loading cannot verify any client.
   const loading = name === 'quit' ? null : port.replica.follower?.notReadable
   if (loading) throw new RedisError(`LOADING ${loading.text}`)
-  if (!session.isAdmitted && !flags.includes('no_auth')) throw new RedisError('NOAUTH Authentication required.')
+  if (!session.isAdmitted && !flags.includes('no_auth'))
+    throw new RedisError(port.accounts.explained('NOAUTH Authentication required.'))
   checkRun(command, session.principal.roles)
   if (port.replica.follower !== undefined) checkOnFollower(command, args, port.replica.follower)
   if (session.isSubscriberOnly && !flags.includes('pubsub') && !flags.includes('while_subscribed')) {

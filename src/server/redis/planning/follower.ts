@@ -2,6 +2,7 @@
 import { encodeGroup } from '../../../consensus/execution/groups.ts'
 import type { FollowerPort, Requester, Requests, Respond } from '../../../consensus/node/base/requests.ts'
 import { scanCommand } from '../../../store/encoding/queries.ts'
+import { READ_ONLY } from '../../../store/scripting/script-calls.ts'
 import type { Principal } from '../../auth/accounts.ts'
 import { RedisError } from '../resp/errors.ts'
 import type { Args } from '../resp/parser.ts'
@@ -16,6 +17,9 @@ const LOCAL = new Set(
   ].flatMap((names) => names.split(' ')),
 )
 
+/** These commands are forwarded as reads. Every script runs in its read-only form. */
+const FORWARDED = new Set(['time', 'eval', 'evalsha', 'eval_ro', 'evalsha_ro'])
+
 /** Keyspace events arise from the writes. Published messages travel only between members. */
 const EVENTS: Readonly<Record<string, RegExp>> = {
   subscribe: /^__key(space|event)@\d+__:/,
@@ -25,12 +29,13 @@ const EVENTS: Readonly<Record<string, RegExp>> = {
 /** Throws the error for a call that only members serve. */
 export function checkOnFollower({ name, flags, data }: RedisCommand, args: Args, follower: FollowerPort): void {
   const [container = ''] = name.split('|', 1)
-  if (LOCAL.has(name) || LOCAL.has(container) || name === 'eval_ro' || name === 'evalsha_ro') return
+  if (LOCAL.has(name) || LOCAL.has(container) || FORWARDED.has(name)) return
+  if (data !== null && flags.includes('readonly')) return
   const words = () => args.slice(1).map((arg) => arg.toString('latin1', 0, 64))
   const refusal = (prefix: string, what: string) => new RedisError(`${prefix} ${follower.refusal(what).message}`)
-  if (data !== null && flags.includes('readonly')) {
-    if (data.blocks === null || !/^block$/i.test(words().find((word) => /^(block|streams)$/i.test(word)) ?? '')) return
-    throw refusal('ERR', 'blocking reads')
+  if (name === 'config|set') {
+    if (words().every((word, at) => at % 2 === 0 || /^notify-keyspace-events$/i.test(word))) return
+    throw refusal('ERR', 'other settings than notify-keyspace-events')
   }
   const events = EVENTS[name]
   if (events !== undefined) {
@@ -39,8 +44,16 @@ export function checkOnFollower({ name, flags, data }: RedisCommand, args: Args,
   }
   // After this prefix, a client asks the next Sentinel.
   if (container === 'sentinel') throw refusal('IDONTKNOW this is a read-only replica, and', 'SENTINEL')
-  const mayWrite = data !== null || /^(eval|evalsha|s?publish|watch)$/.test(name)
+  const mayWrite = data !== null || /^(s?publish|watch)$/.test(name)
   throw refusal(mayWrite ? 'READONLY' : 'ERR', `'${name}'`)
+}
+
+const WRITE_IN_SCRIPT = Buffer.from(`-${READ_ONLY}`)
+
+/** Returns the reply of a script that a follower has made read-only. After `READONLY`, clients look for a master. */
+export function replyOnFollower(reply: Uint8Array, follower: FollowerPort): Uint8Array {
+  if (!WRITE_IN_SCRIPT.equals(reply.subarray(0, WRITE_IN_SCRIPT.length))) return reply
+  return Buffer.from(`-READONLY ${follower.refusal('scripts that write').message}\r\n`)
 }
 
 /**
