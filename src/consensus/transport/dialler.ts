@@ -1,9 +1,11 @@
+import type { Writable } from 'node:stream'
 import WebSocket from 'ws'
 import { reasonOf } from '../../core/base/errors.ts'
 import { unpoolBacklog } from './backlog.ts'
 import { AGAIN_MS, Backoff, STABLE_MS } from './backoff.ts'
 import { BulkConnection } from './bulk.ts'
 import { type Dialled, dialPeer, FRAME, greet } from './dial.ts'
+import { type Differences, differencesIn } from './differences.ts'
 import type { Welcome } from './handshake.ts'
 import { describeRefusal, whyTooOld } from './handshake-rules.ts'
 import { PING_INTERVAL_MS, peerUrl } from './links.ts'
@@ -73,7 +75,7 @@ class Arrivals {
 export const MAX_SILENT_PINGS = 3
 
 /** The payload of the pings of {@link Arrivals}. Other pings are empty. */
-const ARRIVED = 'arrived'
+const ARRIVED = '+'
 
 /** Dial errors that an operator can fix: too few file descriptors, or a host name that does not resolve. */
 const FIXABLE = new Set(['EMFILE', 'ENFILE', 'ENOTFOUND', 'EAI_AGAIN', LOOK_UP_LATE])
@@ -104,6 +106,12 @@ class OutgoingLink {
   cancelTimer = () => {}
   cancelStable = () => {}
   silentPings = 0
+  /** Whether a frame was sent in this ping interval, and whether a ping waits for the next frame. */
+  hasSent = false
+  isPingDue = false
+  /** The stream below {@link socket}, once that is open. */
+  stream: Writable | null = null
+  differences: Differences | null = null
   readonly arrivals: Arrivals
   /** The peer is up but the link is not usable yet. It is redialled after {@link AGAIN_MS}, and no sooner. */
   again = false
@@ -116,6 +124,9 @@ class OutgoingLink {
     this.remoteAddress = remoteAddress
     this.socket = socket
     this.arrivals = new Arrivals(() => socket.ping(ARRIVED))
+    socket.once('upgrade', (response) => {
+      this.stream = response.socket
+    })
   }
 }
 
@@ -148,9 +159,19 @@ export class Dialler {
 
   send(frame: Uint8Array): boolean {
     const link = this.#linkFor(frame)
-    link?.socket.send(frame, FRAME)
-    link?.arrivals.sent(frame.byteLength)
-    return link !== null
+    if (link === null) return false
+    const { isPingDue, stream } = link
+    if (isPingDue) {
+      stream?.cork()
+      this.#ping(link)
+      if (link.ended) return false
+    }
+    const bytes = link.differences?.shorten(frame) ?? frame
+    link.socket.send(bytes, FRAME)
+    if (isPingDue) stream?.uncork()
+    link.hasSent = true
+    link.arrivals.sent(bytes.byteLength)
+    return true
   }
 
   sendBulk(frame: Uint8Array): boolean {
@@ -292,7 +313,9 @@ export class Dialler {
     link.cancelTimer()
     this.#reported = ''
     link.stage = 'up'
-    link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link), 'housekeeping')
+    const { members } = this.#options.identity
+    link.differences = members && differencesIn(members)
+    this.#keepAliveLater(link)
     link.cancelStable = this.#options.schedule(STABLE_MS, () => this.#backoff.reset())
     link.bulk = new BulkConnection(
       { ...this.#via(link.remoteAddress() === link.source ? link.source : ''), joins: challenge },
@@ -318,16 +341,27 @@ export class Dialler {
     })
   }
 
+  /**
+   * Pings once in each interval. On a link that carries frames, the ping waits for the next one, and shares its packet.
+   * The bulk connection gets a sign of life in every second interval, which is half of the listener's shortest timeout.
+   */
+  #keepAliveLater(link: OutgoingLink, isBulkDue = false): void {
+    const keepAlive = () => {
+      if (link.hasSent) link.isPingDue = true
+      else this.#ping(link)
+      link.hasSent = false
+      if (link.ended) return
+      if (isBulkDue) link.bulk?.keepAlive()
+      this.#keepAliveLater(link, !isBulkDue)
+    }
+    link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, keepAlive, 'housekeeping')
+  }
+
   /** Counts pings rather than time, so that a long turn of this process is not blamed on the peer. */
   #ping(link: OutgoingLink): void {
-    if (link.silentPings === MAX_SILENT_PINGS) {
-      this.#end(link)
-      return
-    }
-    link.silentPings++
-    if (!link.arrivals.sendPing()) link.socket.ping()
-    link.bulk?.keepAlive()
-    link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, () => this.#ping(link), 'housekeeping')
+    link.isPingDue = false
+    if (link.silentPings++ === MAX_SILENT_PINGS) this.#end(link)
+    else if (!link.arrivals.sendPing()) link.socket.ping()
   }
 
   #giveUp(link: OutgoingLink, why: string): null {

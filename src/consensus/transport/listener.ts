@@ -4,6 +4,7 @@ import { descriptorsForUnauthenticated } from '../system/limits.ts'
 import type { Credentials } from '../tls/credentials.ts'
 import type { Secrets } from '../tls/secrets.ts'
 import type { Schedule } from './backoff.ts'
+import { type Differences, differencesIn } from './differences.ts'
 import {
   challengeText,
   type ForeignHello,
@@ -44,7 +45,7 @@ const MAX_RESPONSE_BACKPRESSURE_BYTES = 64 << 10
  */
 const BUSY_LINK_BYTES = 8192
 
-/** A link without a byte for this long is closed; the dialler pings far more often. */
+/** A connection without a byte for this long is closed; by uWebSockets.js, up to 4 s earlier. */
 const SILENT_LINK_MS = 8000
 
 export interface ListenerOptions {
@@ -67,6 +68,7 @@ class IncomingLink {
   twin: IncomingLink | null = null
   /** The bytes received since the last ping was due. */
   receivedBytes = 0
+  differences: Differences | null = null
   cancelTimeout = () => {}
 
   constructor(serial: number, socket: AcceptedSocket) {
@@ -180,7 +182,7 @@ export class Listener {
     if (link.socket === null) return
     link.receivedBytes += bytes.length
     if (link.stage === 'admitted' && binary) {
-      if (!this.#handlers.frame(link.peer, bytes)) this.#hangUp(link)
+      if (!this.#handlers.frame(link.peer, link.differences?.expand(bytes) ?? bytes)) this.#hangUp(link)
     } else if (link.stage === 'admitted') this.#drop(link, `unexpected text message from replica ${link.peer}`)
     else if (link.stage === 'admitting') this.#drop(link, 'unexpected message before welcome')
     else if (binary) this.#drop(link, 'unexpected frame before hello')
@@ -271,6 +273,7 @@ export class Listener {
     }
     if (other !== undefined) this.#hangUp(other)
     this.#admitted.set(peer, link)
+    link.differences = differencesIn(hello)
     if (this.#cancelPings === null) this.#pingLater()
     this.#open(link, hello, nonces)
     this.#hurry(peer)

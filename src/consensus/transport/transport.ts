@@ -152,8 +152,8 @@ export interface Transport {
   /** Starts listening and dialling. Rejects if it cannot listen on the address. */
   start(handlers: TransportHandlers): Promise<void>
   /**
-   * Sends one frame; the bytes must not change afterwards. Returns false if there is no link, or if the link was closed
-   * because its send buffer was full.
+   * Sends one sealed frame, which has a multiple of 4 bytes; they must not change afterwards. Returns false if there is
+   * no link, or if the link was closed because its send buffer was full or its peer was silent.
    */
   send(peer: number, frame: Uint8Array): boolean
   /** Bytes accepted by {@link send} and not yet handed to the operating system. */

@@ -155,6 +155,8 @@ export class Context {
   openSnapshots = 0
   /** The executed prefixes, durable or not, at the time of the last heartbeat. */
   lastExecuted: readonly number[] = []
+  /** When the last heartbeats were sent, in ms. */
+  lastHeartbeatMs = 0
   /** The last time at which a peer's state started to differ from this replica's after the same instances, in ms. */
   differentSinceMs = 0
   /** Whether the members that agree with this replica's state do not outnumber those that differ (divergence.ts). */

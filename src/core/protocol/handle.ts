@@ -30,6 +30,7 @@ export interface PeersView extends View<Peers, 'alive' | 'countHeard' | 'floorMs
 /** The queries. None of them changes the core. */
 export interface CoreStatus
   extends View<Core, 'id' | 'quorums' | 'floor' | 'bootstrapped' | 'hasQuorum' | 'isOutvoted' | 'refuses'>,
+    View<Core, 'lastHeartbeatMs'>,
     View<Core, 'nowMs' | 'dueMs' | 'briefMs' | 'isCheckDue' | 'hasEffects'>,
     View<
       Core,

@@ -18,6 +18,7 @@ export function sendHeartbeats(context: Context): void {
   const { heartbeatMs, idleHeartbeatMs } = context.timing
   const lateMs = context.nowMs - context.heartbeatMs
   context.heartbeatMs = context.nowMs + (isIdle(context) ? idleHeartbeatMs : heartbeatMs)
+  context.lastHeartbeatMs = context.nowMs
   raiseFloor(context, context.floor)
   const committed = context.rows.map((row) => row.committedPrefix)
   const executed = context.durably.set.vector

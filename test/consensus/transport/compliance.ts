@@ -89,13 +89,13 @@ function frameTests(test: Test, newFabric: () => Promise<Fabric>): void {
     withPair(newFabric, async (fabric, [a, b]) => {
       const count = 5000
       for (let i = 0; i < count; i++) {
-        assert.ok(a.transport.send(1, numbered(i, i % 300)))
+        assert.ok(a.transport.send(1, numbered(i, 4 * (i % 75))))
         assert.ok(b.transport.send(0, numbered(count - i, 8)))
       }
       const arrived = () => a.seen.from(1).length === count && b.seen.from(0).length === count
       await fabric.until(arrived, 'all frames')
       for (let i = 0; i < count; i++) {
-        assert.equal(b.seen.from(0)[i], numbered(i, i % 300))
+        assert.equal(b.seen.from(0)[i], numbered(i, 4 * (i % 75)))
         assert.equal(a.seen.from(1)[i], numbered(count - i, 8))
       }
       volume('frames sent over links', 2 * count)

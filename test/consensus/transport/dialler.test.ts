@@ -453,6 +453,55 @@ test('a peer that falls silent is noticed after some pings, whatever else it sen
   )
 })
 
+test('on a link with frames, each ping shares the write of a frame, and a silent peer is noticed as soon', async () => {
+  const time = new SimulatedTime()
+  await withDialling(
+    async ({ impostor, seen, transport }) => {
+      const one = impostor(welcoming, { autoPong: false })
+      await linked(time, seen)
+      const link = one.links[0] as WebSocket
+      const events: string[] = []
+      link.on('ping', () => events.push('ping')).on('message', () => events.push('frame'))
+      rawSocket(link).on('data', () => events.push('end of chunk'))
+      const sendFrame = async () => {
+        assert.ok(transport.send(1, new Uint8Array(4)))
+        await until(() => events.includes('frame'), 'the frame')
+        return events.splice(0)
+      }
+      await sendFrame()
+      for (let ping = 0; ping < MAX_SILENT_PINGS; ping++) {
+        await time.pass(PING_INTERVAL_MS)
+        assert.equal(await sendFrame(), ['ping', 'frame', 'end of chunk'])
+        assert.equal(await sendFrame(), ['frame', 'end of chunk'])
+      }
+      await time.pass(PING_INTERVAL_MS)
+      assert.not(transport.send(1, new Uint8Array(4)))
+      await until(() => seen.downs.length === 1, 'the end of the link')
+    },
+    { schedule: time.schedule },
+  )
+})
+
+test('a link whose frames have ceased is still pinged, and its bulk connection shows that it is alive', async () => {
+  const time = new SimulatedTime()
+  await withDialling(
+    async ({ impostor, seen, transport }) => {
+      const one = impostor(welcoming)
+      await linked(time, seen)
+      // The timeout of the bulk connection's handshake is cancelled by its welcome.
+      await until(() => time.waiting.every((delayMs) => delayMs <= PING_INTERVAL_MS), 'the bulk connection')
+      assert.ok(transport.send(1, new Uint8Array(4)))
+      await Promise.all([
+        once(one.links[0] as WebSocket, 'ping'),
+        once(one.bulk[0] as WebSocket, 'pong'),
+        time.pass(2 * PING_INTERVAL_MS + 1),
+      ])
+      assert.equal(seen.downs, [])
+    },
+    { schedule: time.schedule },
+  )
+})
+
 test('a peer with a backlog to read is given time while it pings, and no longer', async () => {
   const time = new SimulatedTime()
   await withDialling(

@@ -100,8 +100,8 @@ test('sends five heartbeats a second to each peer, also across regions', async (
       frames = 0
       await wait(4000)
       const perSecond = frames / 4 / (sites.length * (sites.length - 1))
-      // Two more frames a second compare the clocks.
-      assert.ok(perSecond > 6.5 && perSecond < 7.5, `${perSecond} frames a second on each link`)
+      // The probe of each second shares the frame of a heartbeat. Only its response has a frame of its own.
+      assert.ok(perSecond > 5.5 && perSecond < 6.5, `${perSecond} frames a second on each link`)
     },
     { roundTripMs, links: { fate } },
   )

@@ -173,5 +173,12 @@ export const FORMATS: readonly Mutant[] = [
     from: 'const MAX_CELLS = ',
     to: 'const MAX_MATCHES = 1000\nconst MAX_CELLS = ',
   }),
+  {
+    name: 'differences omit a word whose lowest byte is unchanged',
+    patches: [
+      { file: 'consensus/transport/differences.ts', from: 'word === base[at]', to: '(word ^ base[at]) % 256 === 0' },
+    ],
+    detector: { by: 'simulator' },
+  },
   ...OLDER_FORMAT,
 ]

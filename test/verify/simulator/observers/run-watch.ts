@@ -259,6 +259,7 @@ export class RunWatch {
           if (bytes > options.network.behindBytes) counters.add('links behind')
         },
         overflowed: () => counters.add('links closed by their backlog'),
+        expanded: () => counters.add('frames as differences'),
         received: (from, messages, bytes) => {
           if (epochOf(bytes) !== this.#member?.members.epoch) return
           for (const message of messages) this.#member.received(from, message)

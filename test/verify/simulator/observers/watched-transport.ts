@@ -1,3 +1,4 @@
+import { type Differences, differencesIn } from '../../../../src/consensus/transport/differences.ts'
 import type {
   Claim,
   HandshakeState,
@@ -11,6 +12,7 @@ import { decodeFrame } from '../../../../src/core/codec/core.ts'
 import { sealedFrames, type Unsealed, unsealed } from '../../../../src/core/codec/frame.ts'
 import type { Membership } from '../../../../src/core/protocol/membership.ts'
 import type { AnyMessage } from '../../../../src/core/protocol/messages.ts'
+import { Violation } from '../checks/violation.ts'
 import type { SimulatedProcess } from '../cluster/process.ts'
 
 /** Is notified of what one replica sends and receives. */
@@ -23,6 +25,8 @@ export interface TransportWatch {
   buffered(bytes: number): void
   /** The link to a peer was closed because too many bytes were in flight. */
   overflowed(): void
+  /** A frame has arrived as differences. */
+  expanded(): void
   received(from: number, messages: readonly AnyMessage[], bytes: Uint8Array): void
   /** The replica identifies itself to a peer. */
   claims(standing: HandshakeState): void
@@ -53,6 +57,8 @@ export class WatchedTransport implements Transport {
   #generation = 0
   /** Peers whose link is up, as far as the process knows. */
   readonly #linked = new Set<number>()
+  /** By peer, the sending and the receiving end of its newest connection to this replica. */
+  readonly #ends = new Map<number, readonly [Differences | null, Differences | null]>()
   #handlers: TransportHandlers | null = null
   /** Between two epochs the replica has no links, and responds to no peer. */
   #isAlone = false
@@ -65,12 +71,14 @@ export class WatchedTransport implements Transport {
     const { inner, process, watch } = this.#options
     this.#handlers = handlers
     return inner.start({
-      frame: (from, bytes) => {
+      frame: (from, sent) => {
+        const bytes = this.#asDifferences(from, sent)
         // The bytes are gone when this returns.
         const kept = process.paused ? bytes.slice() : bytes
         const drops = this.#drops[from]
         this.#hear(() => {
           if (this.#drops[from] !== drops) return
+          if (bytes !== sent) watch.expanded()
           watch.received(from, this.#messagesOf(kept), kept)
           handlers.frame(from, kept)
         })
@@ -160,6 +168,18 @@ export class WatchedTransport implements Transport {
     return this.#options.inner.close()
   }
 
+  /**
+   * Shortens and expands a frame, as the ends of a real connection do. Both happen on arrival, because a simulated link
+   * loses and reorders frames without closing.
+   */
+  #asDifferences(from: number, frame: Uint8Array): Uint8Array {
+    const [sender, receiver] = this.#ends.get(from) ?? []
+    if (!sender || !receiver) return frame
+    const expanded = receiver.expand(sender.shorten(frame))
+    if (Buffer.compare(expanded, frame) === 0) return expanded
+    throw new Violation('Links', `a frame of replica ${from} has changed on its way as differences`)
+  }
+
   /** Runs the action when the process runs, unless the transport has changed its identity meanwhile. */
   #hear(action: () => void): void {
     const generation = this.#generation
@@ -174,6 +194,7 @@ export class WatchedTransport implements Transport {
 
   #admit(handlers: TransportHandlers, peer: number, claim: Claim, dialled: boolean, as: number): Promise<Verdict> {
     const { process, watch } = this.#options
+    if (!dialled) this.#ends.set(peer, [differencesIn(claim), differencesIn(claim)])
     watch.unsettled()
     return new Promise<Verdict>((resolve, reject) => {
       process.run(() => handlers.admit(peer, claim, dialled, as).then(resolve, reject))

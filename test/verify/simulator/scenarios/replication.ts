@@ -20,6 +20,7 @@ export const REPLICATION: readonly Scenario[] = [
       'slow',
       'duplicates',
       'frames lost',
+      'frames as differences',
       'components > 1',
       'blocked executions',
       'turns that end within a component',

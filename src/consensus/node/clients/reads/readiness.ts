@@ -6,8 +6,8 @@ import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import type { OwnedRead } from './read-groups.ts'
 
-/** The interval between freshness checks while idle, and while stale reads are being served. */
-const IDLE_MS = 1000
+/** The minimum interval between freshness checks while idle, and while stale reads are being served. */
+const IDLE_MS = 900
 const ASKED_MS = 100
 
 /**
@@ -41,14 +41,14 @@ export class ReadOfAll implements OwnedRead {
  * peer.
  */
 export class Freshness implements TurnPart {
-  readonly #core: Pick<CoreHandle, 'bootstrapped' | 'read'>
+  readonly #core: Pick<CoreHandle, 'bootstrapped' | 'lastHeartbeatMs' | 'read'>
   /** When the last completed check started, in ms of the local clock; null before the first one. */
   #freshMs: number | null = null
   #begunMs = Number.NEGATIVE_INFINITY
   #running: ReadOfAll | null = null
   #asked = false
 
-  constructor(core: Pick<CoreHandle, 'bootstrapped' | 'read'>) {
+  constructor(core: Pick<CoreHandle, 'bootstrapped' | 'lastHeartbeatMs' | 'read'>) {
     this.#core = core
   }
 
@@ -67,13 +67,14 @@ export class Freshness implements TurnPart {
     return this.#freshMs
   }
 
-  /** Unless the age is being requested, a check waits for something else to wake the replica, such as a heartbeat. */
+  /** Unless the age is being requested, a check waits for a round of heartbeats, and shares its frames. */
   get dueMs(): number | undefined {
     return this.#asked ? this.#begunMs + ASKED_MS : undefined
   }
 
   turn(nowMs: number): void {
-    if (this.#running !== null || nowMs < this.#begunMs + (this.#asked ? ASKED_MS : IDLE_MS)) return
+    const fromMs = this.#begunMs + (this.#asked ? ASKED_MS : IDLE_MS)
+    if (this.#running !== null || (this.#asked ? nowMs : this.#core.lastHeartbeatMs) < fromMs) return
     if (!this.#core.bootstrapped) return
     this.#begunMs = nowMs
     this.#asked = false
