@@ -12,6 +12,7 @@ import { jsonCall } from '../../src/store/json/call.ts'
 import { timerCall } from '../../src/store/json/timer-commands.ts'
 import { checkMachine, testCluster } from '../../src/testing/index.ts'
 import { rejects, throws } from '../support/throws.ts'
+import { reduced } from '../support/volumes.ts'
 import { STEP_COMMANDS, type Step } from './transaction-steps.ts'
 
 const test = suite('timers')
@@ -28,6 +29,12 @@ const machine = jsonMachine({
     update(tx: Tx, left: number) {
       tx.redis('incr', '{r}')
       if (left > 1) tx.schedule('{r}', agreedTime() + 1000, 'repeat', left - 1)
+    },
+  },
+  many: {
+    keys: () => ['{many}'],
+    update(tx: Tx, first: number, count: number, atMs: number) {
+      for (let i = first; i < first + count; i++) tx.schedule(`{many}${i}`, atMs, 'count', '{many}')
     },
   },
   guarded: {
@@ -118,6 +125,29 @@ test('each of many runs once through a crash, a partition and a restart of all r
   assert.equal([[...new Set(counts)], cluster.replica(0).metrics().pendingTimers], [['1'], 0])
 })
 
+test('a backlog of one tag fires in large rounds, and delays no timer of another tag', async () => {
+  await using cluster = await testCluster({ machine })
+  const replica = cluster.replica(0)
+  const [count, atMs] = [reduced(100_000, 10_000), cluster.now + 2000]
+  for (let first = 0; first < count; first += 500) await replica.call('many', first, 500, atMs)
+  // Each member owns some of these tags. They are due with the backlog, during it, or at once.
+  const others = Array.from({ length: 24 }, (_, i) => [`{${i}}`, atMs + 40 * (i >> 2)] as const)
+  for (const [key, dueMs] of others) await replica.call(...timer(key, dueMs, 'note', key, 'due'))
+  await cluster.advance(atMs + 300 - cluster.now)
+  for (const key of ['{a}', '{b}', '{c}']) {
+    await replica.call(...timer(key, 1, 'note', key, 'due'))
+    others.push([key, cluster.now])
+  }
+  await cluster.advance(250)
+  assert.ok(replica.metrics().pendingTimers > count / 4)
+  const lateMs = async ([key, dueMs]: (typeof others)[0]) => JSON.parse((await replica.get(key)) as string)[0][1] - dueMs
+  const latestMs = Math.max(...(await Promise.all(others.map(lateMs))))
+  assert.ok(latestMs <= 50 + count / 500, `${latestMs} ms late`)
+  while (replica.metrics().pendingTimers > 0) await cluster.advance(100)
+  assert.is(await replica.get('{many}'), `${count}`)
+  assert.ok(replica.metrics().instances < count / 24, `${replica.metrics().instances} instances`)
+})
+
 test('one that throws or exceeds a limit is kept, logged and counted, and can be retried or deleted', async () => {
   const warnings: object[] = []
   const logger = { info() {}, error() {}, warn: (fields: object) => 'timer' in fields && warnings.push(fields) }
@@ -204,7 +234,7 @@ function storeWith(...calls: readonly (readonly [string, ...unknown[]])[]): Stor
   return store
 }
 
-const dueIn = (store: Store, cluster = 'plain') => [...store.timers.due(9000, cluster, () => true)]
+const dueIn = (store: Store, cluster = 'plain') => [...store.timers.due(() => 9000, cluster, () => true)]
 
 test('a command that fires one has no effect if it is early, repeated or stale', () => {
   const store = storeWith(timer('a', 7000, 'count', 'a'))

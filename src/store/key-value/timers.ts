@@ -36,12 +36,12 @@ export class StoreTimers implements MachineTimers {
     return this.#timers.size - this.pending
   }
 
-  *due(timeMs: number, cluster: string, isWanted: Parameters<MachineTimers['due']>[2]): Iterable<DueTimer | null> {
+  *due(...[timeMs, cluster, isWanted]: Parameters<MachineTimers['due']>): Iterable<DueTimer | null> {
     const check = this.#checkOf(cluster)
     for (const open = [0]; ;) {
       // The records may be replaced between two steps.
       const { records } = this.#timers
-      const position = records.expiries.next(open, timeMs)
+      const position = records.expiries.next(open, timeMs())
       if (position < 0) return
       const [record, atMs] = [records.expiries.recordAt(position), records.expiries.at(position)]
       // The timers of one tag conflict, so one member proposes them all.

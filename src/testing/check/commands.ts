@@ -33,7 +33,13 @@ const FIRST_TIME_MS = 1_893_456_000_000
  */
 export function nextTimer(machine: StateMachine, earlier: readonly Command[]): Command | null {
   const isNew = ({ fire }: DueTimer) => !earlier.some(({ sent }) => Buffer.compare(sent, fire) === 0)
-  const [timer] = [...(machine.keyspace?.timers?.due(Number.POSITIVE_INFINITY, '', () => true) ?? [])]
+  const [timer] = [
+    ...(machine.keyspace?.timers?.due(
+      () => Number.POSITIVE_INFINITY,
+      '',
+      () => true,
+    ) ?? []),
+  ]
     .filter((one): one is DueTimer => one?.refusal === null && isNew(one))
     .sort((a, b) => a.atMs - b.atMs)
   if (timer === undefined) return null

@@ -6,11 +6,9 @@ import { encodeGroup, MAX_GROUP_BYTES, MAX_GROUP_COMMANDS } from '../../../execu
 import type { ExpiryChecks, MachineExpiries, StateMachine } from '../../../execution/machine.ts'
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { PartOptions } from '../../base/turn-part.ts'
 import { type ReadGroup, repeatInLog } from '../reads/read-groups.ts'
-import type { Proposals } from '../writes/proposals.ts'
-import type { AgreedTime } from './agreed-time.ts'
-import { DueShares, type DueSharesOptions } from './due-shares.ts'
+import { DueRounds, type DueRoundsOptions, type Round } from './due-rounds.ts'
 
 /** The number of commands per round. Clients briefly wait for a round. */
 const ROUND = 200
@@ -27,20 +25,8 @@ const ROUND_BYTES = MAX_GROUP_BYTES / 4
 /** The limit for the expiries before a client's group. Both share a batch, with their headers and an allowance. */
 const MAX_BEFORE_BYTES = MAX_GROUP_BYTES - 1024
 
-/** The refusals of a round that pass by themselves. After any other, the same keys would be refused for ever. */
-const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
-
 /** The maximum number of expiry times that one turn checks. */
 const MAX_CHECKS = 4000
-
-/**
- * After a round, the member pauses for this fraction of its duration, to leave CPU time for clients. A round that took
- * longer than {@link FAR_MS} was mostly waiting for the network or for a majority.
- */
-const REST = 0.8
-
-/** The interval between checks while the due keys belong to other members. */
-const CHECK_MS = 10
 
 /**
  * An expiry that another member has proposed advances the time of this one by at most this much. Together with the
@@ -62,108 +48,54 @@ export interface KnownTime {
   readonly atMs: number
 }
 
-export interface ExpiriesOptions extends DueSharesOptions, Pick<PartOptions, 'notReady' | 'arm' | 'requestTimeoutMs'> {
+export interface ExpiriesOptions extends DueRoundsOptions, Pick<PartOptions, 'requestTimeoutMs'> {
   readonly machine: Pick<StateMachine, 'timestamps'>
-  readonly time: Pick<AgreedTime, 'now' | 'passed'>
-  readonly proposals: Pick<Proposals, 'submit'>
 }
 
 /**
  * Proposes the commands that expire keys, or whatever else is due in the state. Replicas execute commands in different
  * orders, so only a command can expire a key. If two members propose the same expiry, the second one has no effect.
- *
- * Many keys may be due at once. So the members partition them by hash, and each iterates over its share one round at a
- * time, independently of the others. That leaves capacity for clients, and more of it the busier the cluster is.
  */
-export class Expiries implements TurnPart {
+export class Expiries extends DueRounds<Uint8Array> {
   /** A group that is resent or carried into the next epoch must not find a key that was due when it arrived. */
   lastKnown: KnownTime | null = null
   readonly #options: ExpiriesOptions
   readonly #group = new GroupReader()
   /** The time up to which the last call of {@link before} has expired keys; null if no key had a TTL. */
   #beforeMs: number | null = null
-  /** The earliest time of the next check. */
-  #nextCheckMs = 0
-  /** The rest of the current iteration; null between two iterations. */
-  #walk: Iterator<Uint8Array | null> | null = null
-  /** Whether a round is in flight. */
-  #isRunning = false
-  readonly #shares: DueShares
 
   constructor(options: ExpiriesOptions) {
+    super(options, 'due')
     this.#options = options
-    this.#shares = new DueShares(options)
   }
 
   get #expiries(): MachineExpiries {
     return this.#options.machine.timestamps?.expiries ?? NO_EXPIRIES
   }
 
-  get dueMs(): number {
-    const { time, clock } = this.#options
-    const { nextMs } = this.#expiries
-    const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
-    return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
+  protected get nextMs(): number {
+    return this.#expiries.nextMs
   }
 
-  turned(nowMs: number): void {
-    const { time, notReady } = this.#options
-    const expiries = this.#expiries
-    if (expiries.nextMs === Number.POSITIVE_INFINITY) return
-    if (this.#isRunning || nowMs < this.#nextCheckMs) return
-    const passedMs = time.passed()
-    const isDue = expiries.nextMs <= passedMs
-    this.#shares.check(isDue, nowMs)
-    if (!isDue || notReady() !== null) return
-    this.#walk ??= expiries
-      .due(passedMs, (hash, expiresAt) => this.#shares.isMine(hash, passedMs - expiresAt))
-      [Symbol.iterator]()
-    const commands = this.#next(this.#walk)
-    if (commands.length > 0) this.#propose(commands, nowMs)
-    else if (this.#walk === null) this.#nextCheckMs = nowMs + CHECK_MS
+  protected iterate(): Iterable<Uint8Array | null> {
+    return this.#expiries.due(this.passedMs, (hash, expiresAt) => this.isMine(hash, expiresAt))
   }
 
-  #next(walk: Iterator<Uint8Array | null>): Uint8Array[] {
+  protected nextRound(next: () => Uint8Array | null | undefined): Round {
     const max = Math.min(ROUND * Math.max(this.#options.core.peers.farthestMs / FAR_MS, 1), MAX_COMMANDS)
     const commands: Uint8Array[] = []
     for (let checks = 0, bytes = 0; checks < MAX_CHECKS && commands.length < max && bytes < ROUND_BYTES; checks++) {
-      const { done, value } = walk.next()
-      if (done === true) {
-        this.#walk = null
-        break
-      }
-      if (value === null) continue
-      commands.push(value)
-      bytes += value.length
+      const command = next()
+      if (command === undefined) break
+      if (command === null) continue
+      commands.push(command)
+      bytes += command.length
     }
-    return commands
+    return { commands }
   }
 
-  #propose(commands: readonly Uint8Array[], nowMs: number): void {
-    const { proposals, clock, arm } = this.#options
-    const onResponse = () => {
-      this.#isRunning = false
-      const endedMs = clock.now()
-      this.#nextCheckMs = endedMs + REST * Math.min(endedMs - nowMs, FAR_MS)
-    }
-    try {
-      proposals.submit(encodeGroup(commands), clock.now(), onResponse, undefined, undefined, 'due')
-      arm()
-      this.#isRunning = true
-    } catch (error) {
-      if (!(error instanceof EpaxosError && TRANSIENT.includes(error.code))) throw error
-      // The next iteration finds these keys again.
-      this.#nextCheckMs = nowMs + CHECK_MS
-    }
-  }
-
-  /** Called before a batch of the member in `row` executes. */
-  executes(row: number, commands: Uint8Array): void {
-    if (!this.#shares.isDue || commands.length === 0) return
-    const group = this.#group
-    group.reopen(commands, 0)
-    if (!group.next() || !this.#expiries.isExpireCommand(commands, group.commandStart)) return
-    this.#shares.executes(row)
+  protected isOfRound(bytes: Uint8Array, start: number): boolean {
+    return this.#expiries.isExpireCommand(bytes, start)
   }
 
   /**

@@ -1,40 +1,41 @@
-import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
-import { GroupReader } from '../../../execution/group-reader.ts'
-import { encodeGroup } from '../../../execution/groups.ts'
+import { ErrorCode } from '../../../../core/base/errors.ts'
 import type { DueTimer, MachineTimers } from '../../../execution/machine.ts'
 import { errorOf, ResultReader, Status } from '../../../execution/results.ts'
-import { type GroupResponse, REPLICA_ITSELF, whenSettled } from '../../base/requests.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import type { Proposals } from '../writes/proposals.ts'
-import type { AgreedTime } from './agreed-time.ts'
-import { DueShares, type DueSharesOptions } from './due-shares.ts'
+import { type GroupResponse, whenSettled } from '../../base/requests.ts'
+import type { PartOptions } from '../../base/turn-part.ts'
+import { DueRounds, type DueRoundsOptions, type Round } from './due-rounds.ts'
 
-/** The timers per round. A client may wait for the rounds of all members, and a timer costs as much as a call. */
-const ROUND = 8
+/**
+ * A client may wait for the rounds of all members, so one should execute within this time. The time is measured,
+ * because the meter does not see what a function computes.
+ */
+const ROUND_MS = 1.5
+
+/** The timers per round. The maximum bounds the first round in which costly timers follow cheap ones. */
+const MIN_SIZE = 8
+const MAX_SIZE = 48
 
 /** Members that are farther apart get this many more per ms of distance, up to what always fits into a group. */
 const ROUND_PER_MS = 2
 const MAX_ROUND = 200
 
-/** After a round, the member pauses for as long as that took, up to this time, to leave CPU time for clients. */
-const MAX_REST_MS = 25
+/** In each iteration, this many timers of a tag have priority. The others only fill the rounds up. */
+const TAG_QUOTA = 16
 
-/** The maximum number of timers that one turn checks. */
-const MAX_CHECKS = 2000
+/** The counts of an iteration start again after this many tags. */
+const MAX_TAGS = 4096
 
-/** The pause after a refusal, and for each turn of an iteration that has found nothing for this member. */
-const CHECK_MS = 10
+/** The timers that an iteration checks per ms, which takes about a tenth of the CPU time; and at most in one turn. */
+const CHECKS_PER_MS = 1000
+const MAX_CHECKS = 30_000
 
 /** Timers that lack room in the store are tried again after a time that doubles from the first to the second. */
 const MIN_BACKOFF_MS = 100
 const MAX_BACKOFF_MS = 3200
 
 interface TimersOptions
-  extends Omit<DueSharesOptions, 'core'>,
-    Pick<PartOptions, 'core' | 'machine' | 'identity' | 'logger' | 'notReady' | 'arm'> {
-  readonly time: Pick<AgreedTime, 'now' | 'passed'>
-  readonly proposals: Pick<Proposals, 'submit'>
-}
+  extends Omit<DueRoundsOptions, 'core'>,
+    Pick<PartOptions, 'core' | 'machine' | 'identity' | 'logger'> {}
 
 /** A command for a timer: the one that fires it, or the one that marks it as failed for this reason. */
 interface Attempt {
@@ -52,17 +53,16 @@ interface Attempt {
  * and the limits are those of the proposer, so the mark must come through the log. Nothing here needs to survive:
  * whatever is lost leaves the timer pending, and the next iteration finds it.
  */
-export class Timers implements TurnPart {
+export class Timers extends DueRounds<DueTimer> {
   readonly #options: TimersOptions
-  readonly #shares: DueShares
-  readonly #group = new GroupReader()
-  /** The earliest time of the next check. */
-  #nextCheckMs = 0
-  /** The rest of the current iteration; null between two iterations. */
-  #walk: Iterator<DueTimer | null> | null = null
-  /** The turns in a row that have found nothing to propose. */
-  #idleTurns = 0
-  #isRunning = false
+  #size = MIN_SIZE
+  /** When the round in flight began to execute here; null until then. */
+  #executesMs: number | null = null
+  /** The timers with priority that the current iteration has found, by the hash of their tag. */
+  readonly #found = new Map<number, number>()
+  /** Whether the round that is being built has room for a timer without priority, and whether the last one has it. */
+  #hasRoom = true
+  #hasPriority = true
   /** The marks for the next round. */
   #failures: Attempt[] = []
   /** The ids of the timers that have lacked room, and are left out until {@link #retryMs}. */
@@ -71,8 +71,8 @@ export class Timers implements TurnPart {
   #backoffMs = MIN_BACKOFF_MS
 
   constructor(options: TimersOptions) {
+    super(options, 'timers')
     this.#options = options
-    this.#shares = new DueShares(options)
   }
 
   /** Undefined while none may run, or the state is released. */
@@ -81,78 +81,61 @@ export class Timers implements TurnPart {
     return identity.members.isReadOnly ? undefined : machine.keyspace?.timers
   }
 
-  get hasWork(): boolean {
-    return this.#shares.isDue || (this.#timers?.nextMs ?? Number.POSITIVE_INFINITY) < Number.POSITIVE_INFINITY
+  protected get nextMs(): number {
+    return this.#timers?.nextMs ?? Number.POSITIVE_INFINITY
   }
 
-  get dueMs(): number {
-    const { time, clock } = this.#options
-    const nextMs = this.#timers?.nextMs ?? Number.POSITIVE_INFINITY
-    const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
-    return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
+  protected override idle(): void {
+    this.#backoffMs = MIN_BACKOFF_MS
+    this.#size = MIN_SIZE
   }
 
-  turned(nowMs: number): void {
-    if (this.#isRunning || nowMs < this.#nextCheckMs) return
-    const { time, notReady, identity } = this.#options
-    const [timers, passedMs] = [this.#timers, time.passed()]
-    this.#shares.check(timers !== undefined && timers.nextMs <= passedMs, nowMs)
-    if (timers === undefined || !this.#shares.isDue || notReady() !== null) {
-      this.#walk = null
-      this.#backoffMs = MIN_BACKOFF_MS
-      return
-    }
-    if (this.#walk === null) {
-      if (nowMs >= this.#retryMs) this.#postponed.clear()
-      const isWanted = (hash: number, atMs: number, id: number) =>
-        !this.#postponed.has(id) && this.#shares.isMine(hash, passedMs - atMs)
-      this.#walk = timers.due(passedMs, identity.cluster, isWanted)[Symbol.iterator]()
-    }
-    const round = this.#next(this.#walk)
-    this.#idleTurns = round.length > 0 ? 0 : this.#idleTurns + 1
-    if (round.length > 0) this.#propose(round, nowMs)
-    else if (this.#walk === null) {
-      this.#nextCheckMs = nowMs + CHECK_MS * this.#idleTurns
-      this.#idleTurns = 0
-    }
+  protected iterate(): Iterable<DueTimer | null> {
+    const { clock, identity } = this.#options
+    if (clock.now() >= this.#retryMs) this.#postponed.clear()
+    this.#found.clear()
+    return (this.#timers as MachineTimers).due(() => this.passedMs, identity.cluster, this.#isWanted)
   }
 
-  #next(walk: Iterator<DueTimer | null>): Attempt[] {
-    const max = Math.min(ROUND + ROUND_PER_MS * this.#options.core.peers.floorMs, MAX_ROUND)
-    const round = this.#failures.splice(0, MAX_ROUND)
+  readonly #isWanted = (hash: number, atMs: number, id: number): boolean => {
+    if (!this.isMine(hash, atMs) || this.#postponed.has(id)) return false
+    const count = this.#found.get(hash) ?? 0
+    this.#hasPriority = count < TAG_QUOTA
+    if (this.#found.size > MAX_TAGS) this.#found.clear()
+    if (this.#hasPriority) this.#found.set(hash, count + 1)
+    return this.#hasPriority || this.#hasRoom
+  }
+
+  /** The iteration goes on although a backlog has filled the round, so that it soon reaches the other tags. */
+  protected nextRound(next: () => DueTimer | null | undefined, elapsedMs: number): Round {
     // A new iteration would find the timers again that are about to be marked.
-    if (round.length > 0) return round
-    for (let checks = 0; checks < MAX_CHECKS && round.length < max; checks++) {
-      const { done, value: timer } = walk.next()
-      if (done === true) {
-        this.#walk = null
-        break
-      }
+    if (this.#failures.length > 0) return this.#roundOf(this.#failures.splice(0, MAX_ROUND))
+    const max = Math.min(Math.ceil(this.#size + ROUND_PER_MS * this.#options.core.peers.floorMs), MAX_ROUND)
+    const [first, others]: [Attempt[], Attempt[]] = [[], []]
+    for (let left = Math.min(max + CHECKS_PER_MS * elapsedMs, MAX_CHECKS); left > 0 && first.length < max; left--) {
+      this.#hasRoom = first.length + others.length < max
+      const timer = next()
+      if (timer === undefined) break
       if (timer === null) continue
-      round.push(timer.refusal === null ? { timer, reason: null, command: timer.fire } : failure(timer, timer.refusal))
+      const list = this.#hasPriority ? first : others
+      list.push(timer.refusal === null ? { timer, reason: null, command: timer.fire } : failure(timer, timer.refusal))
     }
-    return round
+    return this.#roundOf([...first, ...others].slice(0, max))
   }
 
-  #propose(round: readonly Attempt[], nowMs: number): void {
-    const { proposals, clock, arm } = this.#options
-    const onResponse = (response: GroupResponse) => {
-      const endedMs = clock.now()
-      this.#isRunning = false
-      this.#nextCheckMs = endedMs + (response.outcome === 'done' ? Math.min(endedMs - nowMs, MAX_REST_MS) : CHECK_MS)
+  #roundOf(attempts: readonly Attempt[]): Round {
+    const { clock } = this.#options
+    this.#executesMs = null
+    const respond = (response: GroupResponse) => {
+      // Marks run no function, so they say nothing about the cost of the next timers.
+      const fired = attempts.filter(({ reason }) => reason === null).length
+      const fitting = this.#executesMs === null ? 0 : (fired * ROUND_MS) / (clock.now() - this.#executesMs)
+      if (fired > 0) this.#size = Math.max(Math.min(fitting, 2 * this.#size, MAX_SIZE), MIN_SIZE)
       whenSettled(response, (settled) => {
-        if (settled.outcome === 'done') this.#executed(round, new ResultReader(settled.results))
+        if (settled.outcome === 'done') this.#executed(attempts, new ResultReader(settled.results))
       })
     }
-    try {
-      const group = encodeGroup(round.map(({ command }) => command))
-      proposals.submit(group, clock.now(), onResponse, REPLICA_ITSELF, undefined, 'timers')
-      arm()
-      this.#isRunning = true
-    } catch (error) {
-      if (!(error instanceof EpaxosError)) throw error
-      this.#nextCheckMs = nowMs + CHECK_MS
-    }
+    return { commands: attempts.map(({ command }) => command), respond }
   }
 
   #executed(round: readonly Attempt[], results: ResultReader): void {
@@ -180,14 +163,14 @@ export class Timers implements TurnPart {
     this.#retryMs = this.#options.clock.now() + this.#backoffMs
   }
 
-  /** Called before a batch of the member in `row` executes. Expiries may precede a round in its batch. */
-  executes(row: number, batch: Uint8Array): void {
-    const group = this.#group
-    for (let at = 0, left = 2; this.#shares.isDue && left > 0 && at < batch.length; at = group.end, left--) {
-      group.reopen(batch, at)
-      if (group.next() && this.#timers?.isTimerCommand(batch, group.commandStart, group.commandEnd))
-        this.#shares.executes(row)
-    }
+  override executes(row: number, batch: Uint8Array): boolean {
+    const hasRound = super.executes(row, batch)
+    if (hasRound && row === this.#options.core.id) this.#executesMs ??= this.#options.clock.now()
+    return hasRound
+  }
+
+  protected isOfRound(bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#timers?.isTimerCommand(bytes, start, end) === true
   }
 }
 

@@ -1,0 +1,173 @@
+import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
+import type { CoreStatus } from '../../../../core/protocol/handle.ts'
+import type { Clock } from '../../../base/clock.ts'
+import { GroupReader } from '../../../execution/group-reader.ts'
+import { encodeGroup } from '../../../execution/groups.ts'
+import { REPLICA_ITSELF, type Respond } from '../../base/requests.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { Proposals } from '../writes/proposals.ts'
+import type { AgreedTime } from './agreed-time.ts'
+
+/** If a member proposes nothing for this long although entries are due, the next member takes over its share. */
+const GRACE_MS = 500
+
+/** The pause after a refusal, and after an iteration that has found nothing for this member. */
+const CHECK_MS = 10
+
+/**
+ * After a round, the member pauses for this fraction of its duration, to leave CPU time for clients. A round that took
+ * longer than the second constant was mostly waiting for the network or for a majority.
+ */
+const REST = 0.8
+const MAX_BUSY_MS = 25
+
+/** The refusals of expiries that pass by themselves. After any other, the same keys would be refused for ever. */
+const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
+
+export interface DueRoundsOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
+  readonly clock: Pick<Clock, 'now'>
+  readonly core: Pick<CoreStatus, 'id'> & {
+    readonly peers: Pick<CoreStatus['peers'], 'alive' | 'farthestMs'>
+  }
+  readonly members: number
+  readonly time: Pick<AgreedTime, 'now' | 'passed'>
+  readonly proposals: Pick<Proposals, 'submit'>
+}
+
+/** The commands that a member proposes as one group. */
+export interface Round {
+  readonly commands: readonly Uint8Array[]
+  readonly respond?: Respond
+}
+
+/**
+ * Proposes commands for the entries of one kind that are due in the state. Many may be due at once. So the members
+ * partition them by hash, and each iterates over its share one round at a time, independently of the others. That
+ * leaves capacity for clients, and more of it the busier the cluster is. The shares may overlap.
+ */
+export abstract class DueRounds<Entry> implements TurnPart {
+  /** The agreed time that had passed at the last check, in ms since 1970. */
+  protected passedMs = 0
+  readonly #options: DueRoundsOptions
+  readonly #origin: 'due' | 'timers'
+  readonly #group = new GroupReader()
+  /** When a command that each member proposed for the entries last executed here, by row. */
+  readonly #endedMs: number[]
+  /** Whether anything was due at the last check. */
+  #isDue = false
+  /** The time of the last check, and the earliest time of the next one. */
+  #checkedMs = 0
+  #nextCheckMs = 0
+  /** The rest of the current iteration; null between two iterations. */
+  #walk: Iterator<Entry | null> | null = null
+  /** Whether a round is in flight. */
+  #isRunning = false
+
+  /** @param origin see `Proposals.submit` */
+  constructor(options: DueRoundsOptions, origin: 'due' | 'timers') {
+    this.#options = options
+    this.#origin = origin
+    this.#endedMs = Array.from({ length: options.members }, () => 0)
+  }
+
+  /** The time of the earliest entry in ms since 1970, or infinity. */
+  protected abstract get nextMs(): number
+
+  /** Begins an iteration over the due entries. It yields null for each one that it leaves out. */
+  protected abstract iterate(): Iterable<Entry | null>
+
+  /**
+   * Builds the next round, which may be empty.
+   *
+   * @param next continues the iteration; returns undefined at its end
+   * @param elapsedMs the time since the previous check
+   */
+  protected abstract nextRound(next: () => Entry | null | undefined, elapsedMs: number): Round
+
+  /** Whether `bytes[start, end)` is a command of such a round. */
+  protected abstract isOfRound(bytes: Uint8Array, start: number, end: number): boolean
+
+  /** Called when a check finds nothing due, or the member not ready. */
+  protected idle?(): void
+
+  get hasWork(): boolean {
+    return this.#isDue || this.nextMs < Number.POSITIVE_INFINITY
+  }
+
+  get dueMs(): number {
+    const { time, clock } = this.#options
+    const { nextMs } = this
+    const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
+    return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
+  }
+
+  turned(nowMs: number): void {
+    if (this.#isRunning || nowMs < this.#nextCheckMs) return
+    const { time, notReady } = this.#options
+    const [wasDue, elapsedMs] = [this.#isDue, nowMs - this.#checkedMs]
+    this.#checkedMs = nowMs
+    this.passedMs = time.passed()
+    this.#isDue = this.nextMs <= this.passedMs
+    // Nothing was due until now, so the grace period of each member starts here.
+    if (this.#isDue && !wasDue) this.#endedMs.fill(nowMs)
+    if (!this.#isDue || notReady() !== null) {
+      this.#walk = null
+      return this.idle?.()
+    }
+    const round = this.nextRound(this.#next, elapsedMs)
+    if (round.commands.length > 0) this.#propose(round, nowMs)
+    else if (this.#walk === null) this.#nextCheckMs = nowMs + CHECK_MS
+  }
+
+  readonly #next = (): Entry | null | undefined => {
+    this.#walk ??= this.iterate()[Symbol.iterator]()
+    const { done, value } = this.#walk.next()
+    if (done !== true) return value
+    this.#walk = null
+    return undefined
+  }
+
+  #propose({ commands, respond }: Round, nowMs: number): void {
+    const { proposals, clock, arm } = this.#options
+    const onResponse: Respond = (response) => {
+      const endedMs = clock.now()
+      const restMs = response.outcome === 'done' ? REST * Math.min(endedMs - nowMs, MAX_BUSY_MS) : CHECK_MS
+      this.#isRunning = false
+      this.#nextCheckMs = endedMs + restMs
+      respond?.(response)
+    }
+    try {
+      proposals.submit(encodeGroup(commands), clock.now(), onResponse, REPLICA_ITSELF, undefined, this.#origin)
+      arm()
+      this.#isRunning = true
+    } catch (error) {
+      if (!(error instanceof EpaxosError) || (this.#origin === 'due' && !TRANSIENT.includes(error.code))) throw error
+      // The next iteration finds these entries again.
+      this.#nextCheckMs = nowMs + CHECK_MS
+    }
+  }
+
+  /** Called before a batch of the member in `row` executes. Returns whether it has a round, possibly after expiries. */
+  executes(row: number, batch: Uint8Array): boolean {
+    const group = this.#group
+    for (let at = 0, left = 2; this.#isDue && left > 0 && at < batch.length; at = group.end, left--) {
+      group.reopen(batch, at)
+      if (!group.next() || !this.isOfRound(batch, group.commandStart, group.commandEnd)) continue
+      this.#endedMs[row] = this.#options.clock.now()
+      return true
+    }
+    return false
+  }
+
+  /** Whether this member is the first one, starting at the owner of the hash, that is up and works on its share. */
+  protected isMine(hash: number, atMs: number): boolean {
+    const { core, members } = this.#options
+    for (let i = 0; ; i++) {
+      const row = (hash + i) % members
+      if (row === core.id) return true
+      if (!core.peers.alive(row)) continue
+      const silentMs = this.#checkedMs - (this.#endedMs[row] as number)
+      if (Math.min(this.passedMs - atMs, silentMs) < (i + 1) * GRACE_MS) return false
+    }
+  }
+}
