@@ -83,6 +83,21 @@ groups:
         annotations:
           summary: >-
             {{ $labels.instance }} is refusing writes that add data: the memory limit is reached
+      - alert: EpaxosTimerFailed
+        expr: max by (job) (epaxos_timers_failed) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            {{ $value }} timer(s) failed, and wait to be retried: run epaxos timers --failed
+      - alert: EpaxosTimerOverdue
+        expr: epaxos_timers_overdue_seconds > 60
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: >-
+            A timer is {{ $value | humanizeDuration }} overdue at {{ $labels.instance }}: run epaxos timers
       - alert: EpaxosCertificateExpiring
         expr: epaxos_certificate_expiry_timestamp_seconds - time() < 864000
         labels:

@@ -21,6 +21,11 @@ const REQUESTS: Readonly<Record<string, string>> = {
   'GET /watch': '200 with a stream of changes',
   'POST /transaction': '200 with the results, or 409; the body has conditions and operations',
   'POST /call/NAME': '200 with the result of a JSON command, or 409; the body is a JSON array of arguments',
+  'GET /timers':
+    '200 with `timers`, a sorted page, and `next`. It takes `prefix`, `after` and `limit` like `/keys`. ' +
+    '`failed=true` or `false` filters each page, which may leave it empty',
+  'POST /timers/NAME/retry': '204: the timer is pending again; or 404 if it has not failed',
+  'DELETE /timers/NAME': '204, or 404 if the timer did not exist',
   'GET /members': '200 with the membership',
   'POST /members': '200 with the new membership, or 409. It needs the role `admin`',
   'GET /users': '200 with the users. It needs the role `admin`',

@@ -19,7 +19,7 @@ import { wasAskedToStop } from './base/stop.ts'
 import { members, runMembers } from './cluster/members.ts'
 import { runUpgrade, upgrade } from './cluster/upgrade.ts'
 import { runUsers, users } from './cluster/users.ts'
-import { elect, lock, prompt, raiseTokens, watch } from './definitions/client-commands.ts'
+import { elect, lock, prompt, raiseTokens, timers, watch } from './definitions/client-commands.ts'
 import * as commands from './definitions/commands.ts'
 import { exporting, importing } from './definitions/migrate-commands.ts'
 import { explain, runExplain } from './diagnostics/explain.ts'
@@ -32,6 +32,7 @@ const GROUPS: Readonly<Record<string, readonly CliCommand[]>> = {
     ...KEY_COMMANDS,
     keys,
     command(watch, async (given) => (await import('./keys/watch.ts')).runWatch(given)),
+    command(timers, async (given) => (await import('./keys/timers.ts')).runTimers(given)),
     command(lock, async (given) => (await import('./keys/lock.ts')).runLock(given)),
     command(elect, async (given) => (await import('./keys/lock.ts')).runElect(given)),
     command(prompt, async (given) => {

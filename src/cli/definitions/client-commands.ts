@@ -23,6 +23,29 @@ export const watch = {
   ],
 } as const
 
+export const timers = {
+  name: 'timers',
+  args: ['[PREFIX]'],
+  summary: 'Lists, retries or deletes the timers of JSON commands.',
+  flags: {
+    ...clientFlags,
+    failed: toggle('list only the timers that have failed'),
+    retry: toggle('run the failed timers again whose names start with PREFIX, and list them'),
+    delete: text('NAME', 'remove the timer with exactly this name, pending or failed'),
+    json: toggle('print one JSON object per timer, in the format of GET /timers'),
+  },
+  notes: [
+    'Each line has tab-separated fields: the name, the time, the call, and `pending` or the error.',
+    'Exit codes: 0 success, 1 nothing to retry or delete, 2 usage error, 3 outcome unknown (may have been applied),',
+    '4 no replica reachable, or request refused.',
+  ].join('\n'),
+  examples: [
+    ['epaxos timers --failed', 'which timers have failed, and why'],
+    ['epaxos timers report/ --retry', 'after a release has fixed their command'],
+    ['epaxos timers --delete report/7', 'give up on one'],
+  ],
+} as const
+
 const lockFlags = {
   ...clientFlags,
   wait: duration('give up after this long; 0 fails immediately if the lock is held (default: no limit)', ['0s', '24d']),

@@ -202,6 +202,7 @@ export const METRICS = {
   full: gauge('epaxos_disk_full', 'Whether the replica has stopped participating because the disk is full (1 or 0).'),
   pendingTimers: gauge('epaxos_timers_pending', 'Timers that have yet to run their command.'),
   failedTimers: gauge('epaxos_timers_failed', 'Timers that have failed, and wait to be retried or deleted.'),
+  timersOverdueMs: gauge('epaxos_timers_overdue_seconds', 'How long ago the earliest pending timer was due.'),
   liveBytes: gauge('epaxos_memory_used_bytes', 'Logical size of the state, which counts against the memory limit.'),
   memoryLimitBytes: gauge('epaxos_memory_limit_bytes', 'Memory limit of the cluster: the smallest among the members.'),
   ownMemoryLimitBytes: gauge('epaxos_memory_own_limit_bytes', 'Memory limit of this replica.'),

@@ -370,6 +370,7 @@ export class ReplicaService implements Service {
     if (isReadOnly) warnings.push(READ_ONLY)
     const runtimeOf = (id: number) => (id === this.id ? RUNTIME : this.#runtimes.get(id))
     warnings.push(...(member?.time.warnings ?? []), ...runtimeWarnings(this.#runner.members, runtimeOf))
+    warnings.push(...(member?.timers?.warnings ?? []))
     if (changeWarning !== null) warnings.push(changeWarning)
     if (lagging === 1) warnings.push(LAGGING.text)
     if (memoryLimit.warning !== null) warnings.push(memoryLimit.warning)

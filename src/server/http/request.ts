@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer'
 import type { IncomingMessage } from 'node:http'
 import { CONSISTENCIES, type Consistency } from '../../consensus/codec/client-messages.ts'
 import type { GroupOptions } from '../../consensus/execution/groups.ts'
@@ -166,6 +167,7 @@ export const MAX_HTTP_KEY_BYTES = 512
 const NAMES = [
   'events',
   'keys',
+  'timers',
   'watch',
   'transaction',
   'members',
@@ -193,6 +195,7 @@ export type RouteTarget =
   | { readonly name: 'value' | 'increment' | 'browse'; readonly key: Uint8Array }
   | CollectionTarget
   | { readonly name: 'user'; readonly user: string }
+  | { readonly name: 'timer'; readonly timer: string }
   /** `command` is the name of a JSON command. */
   | { readonly name: 'call'; readonly command: string }
   /** `instance` is what follows `/instances/`; empty for a query by key. */
@@ -223,6 +226,8 @@ export const RULES: Readonly<Record<RouteTarget['name'], Rules>> = {
   watch: { methods: ['get'], role: null },
   transaction: { methods: ['post'], role: null, isOfStore: true },
   call: { methods: ['post'], role: null, isOfStore: true },
+  timers: { methods: READ, role: null, isOfStore: true },
+  timer: { methods: ['post', 'delete'], role: null, isOfStore: true },
   members: { methods: [...READ, 'post'], role: Role.read },
   page: { methods: READ, role: null },
   events: { methods: ['get'], role: Role.read },
@@ -240,6 +245,8 @@ const KV = '/kv/'
 const INCREMENT = '/increment'
 const BROWSE = '/browse/'
 const CALL = '/call/'
+const TIMERS = '/timers/'
+const RETRY = '/retry'
 const USERS = '/users/'
 const INSTANCES = '/instances/'
 
@@ -261,6 +268,11 @@ export function targetOf(method: string, path: string): RouteTarget {
   }
   if (path.startsWith(CALL)) {
     return { name: 'call', command: Buffer.from(decodeKey(path.slice(CALL.length))).toString() }
+  }
+  if (path.startsWith(TIMERS) && (method !== 'post' || path.endsWith(RETRY))) {
+    const name = decodeKey(path.slice(TIMERS.length, method === 'post' ? -RETRY.length : undefined))
+    if (!isUtf8(name)) throw malformed('invalid timer name: must be UTF-8')
+    return { name: 'timer', timer: Buffer.from(name).toString() }
   }
   const [, type, rest] = COLLECTION.exec(path) ?? []
   if (rest !== undefined) return collectionTarget(method, type as CollectionTarget['type'], rest)

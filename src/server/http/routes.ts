@@ -45,6 +45,7 @@ import {
   targetOf,
   WEBSOCKET_ONLY,
 } from './request.ts'
+import { changeTimer, listTimers } from './timer-routes.ts'
 import { changeUser, listUsers } from './user-routes.ts'
 
 const MAX_CHANGE_BYTES = 4096
@@ -158,7 +159,7 @@ export class Routes {
     if (token !== '' && replica.clusterId !== null) readToken(token, replica.clusterId)
     const call = { replica, principal, reply, head, session, token }
     // Nothing runs until the request is complete, so that a malformed body cannot contradict the response.
-    if (method === 'put' || method === 'post') this.#route(target, call)
+    if (method === 'put' || (method === 'post' && target.name !== 'timer')) this.#route(target, call)
     else reply.read(MAX_IGNORED_BODY_BYTES, () => this.#route(target, call))
   }
 
@@ -175,6 +176,7 @@ export class Routes {
     if (target.name === 'collection') return callCollection(target, call)
     if (target.name === 'browse') return browseKey(target.key, call)
     if (target.name === 'keys') return listKeys(call)
+    if (target.name === 'timers') return listTimers(call)
     const consistency = target.name === 'call' ? consistencyOf(query) : null
     if (target.name === 'call' && (consistency === 'stale' || consistency === 'min'))
       return callLocal(target.command, consistency, call)
@@ -203,6 +205,7 @@ export class Routes {
     checkNoRead(query)
     if (target.name === 'increment') increment(target.key, call)
     else if (target.name === 'transaction') transact(call)
+    else if (target.name === 'timer') changeTimer(target.timer, call)
     else if (target.name === 'call') callFunction(target.command, call)
   }
 

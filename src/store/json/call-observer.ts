@@ -23,6 +23,10 @@ export interface CommandEvent {
 /** Undefined in a browser, where the playground runs the store. */
 const events = globalThis.process?.getBuiltinModule('node:diagnostics_channel').channel('epaxos:command')
 
+/** A replica takes the errors of its timers after each round, unless it never learns the outcome. */
+const MAX_KEPT_ERRORS = 256
+const MAX_STACK_LENGTH = 8192
+
 /** Counts and publishes the executions of the JSON commands of one store. No result depends on it. */
 export class CallObserver {
   /** The name of the command that is executing; null between two. */
@@ -30,6 +34,8 @@ export class CallObserver {
   /** What it has thrown; null if nothing. */
   failure: { readonly error: unknown } | null = null
   readonly counts: Readonly<Record<keyof CallCounts, Map<string, number>>>
+  /** What the timers have thrown that this replica has proposed, by their names. */
+  readonly #thrown = new Map<string, unknown>()
   /** In ms of `performance.now`; null if the channel has no subscriber. */
   #startMs: number | null = null
 
@@ -42,6 +48,23 @@ export class CallObserver {
     this.name = name
     this.failure = null
     this.#startMs = events?.hasSubscribers ? performance.now() : null
+  }
+
+  /** Keeps the current {@link failure} as that of a timer. */
+  keepFailure(timer: string): void {
+    if (this.#thrown.size >= MAX_KEPT_ERRORS) this.#thrown.clear()
+    this.#thrown.set(timer, this.failure?.error)
+  }
+
+  /** Removes the kept error of a timer, and returns its stack. That may run a getter, so no command may call this. */
+  takeStack(timer: string): string | undefined {
+    try {
+      return (this.#thrown.get(timer) as Error | undefined)?.stack?.slice(0, MAX_STACK_LENGTH)
+    } catch {
+      return undefined
+    } finally {
+      this.#thrown.delete(timer)
+    }
   }
 
   /** @param isOwn whether this replica took the call */

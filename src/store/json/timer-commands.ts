@@ -7,7 +7,7 @@
 // arguments are a {@link TimerAction}, the name of the timer, and for `fire` and `fail` that JSON text and a reason.
 
 import { type Call, utf8 } from '../encoding/calls.ts'
-import type { PageEntry } from '../encoding/queries.ts'
+import { type KeyRange, type PageEntry, pageCommand, Query } from '../encoding/queries.ts'
 import { jsonCall, readArray, TEXT_AT } from './call.ts'
 
 /** A timer that has not run its command yet. */
@@ -63,6 +63,11 @@ export function splitTimer(value: Uint8Array): readonly [text: string, error: st
 /** The inverse of {@link splitTimer}, as text. A failure without a reason does not make a timer larger. */
 export function joinTimer(text: string, error: string | null): string {
   return error === null ? `P${text}` : error === '' ? `F${text}` : `F${text}\n${error}`
+}
+
+/** Builds the query for a page of timers. */
+export function timersQuery(range: KeyRange): Uint8Array {
+  return Uint8Array.of(Query.timers, ...pageCommand(range, true))
 }
 
 /** Parses an entry of a page of timers. */

@@ -68,6 +68,7 @@ export class StoreTimers implements MachineTimers {
       // The application chooses the message, and a round of marks must fit into a group.
       refusal: refusal?.slice(0, MAX_REASON_LENGTH) ?? null,
       errorOf: (result) => messageOf(() => parse(result)),
+      takeStack: () => this.#calls.observer.takeStack(name),
       fail: (reason) => timerCall('fail', name, text, reason).command,
       hasFailed: (result) => parse(result),
     }

@@ -118,6 +118,7 @@ gauge epaxos_session_tombstones
 gauge epaxos_sessions
 gauge epaxos_spilled_batch_bytes
 gauge epaxos_timers_failed
+gauge epaxos_timers_overdue_seconds
 gauge epaxos_timers_pending
 histogram epaxos_response_seconds le
 `

@@ -45,6 +45,14 @@ tests:
         values: 100x10
       - series: epaxos_memory_limit_bytes{job="e",instance="b"}
         values: 100x10
+      - series: epaxos_timers_failed{job="e",instance="a"}
+        values: 0 1x9
+      - series: epaxos_timers_failed{job="e",instance="b"}
+        values: 0 1x9
+      - series: epaxos_timers_overdue_seconds{job="e",instance="a"}
+        values: 0x8 900
+      - series: epaxos_timers_overdue_seconds{job="e",instance="b"}
+        values: 0+60x10
       - series: epaxos_memory_full{job="e",instance="b"}
         values: 0 1x9
     promql_expr_test:
@@ -77,6 +85,10 @@ tests:
           - labels: '{alertname="EpaxosMemoryHigh", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosMemoryFull", instance="b"}'
+            value: 1
+          - labels: '{alertname="EpaxosTimerFailed"}'
+            value: 1
+          - labels: '{alertname="EpaxosTimerOverdue", instance="b"}'
             value: 1
           - labels: '{alertname="EpaxosClockSkew", instance="b"}'
             value: 1

@@ -63,6 +63,7 @@ export function metricsOf(member: Member): MemberMetrics {
     undeclaredScripts: halted,
     pendingTimers: timers?.pending ?? 0,
     failedTimers: timers?.failed ?? 0,
+    timersOverdueMs: member.timers?.overdueMs ?? 0,
     exceeded: { ...maxAllowances.exceeded },
     callsDone: Object.fromEntries(calls?.done ?? []),
     callsFailed: Object.fromEntries(calls?.failed ?? []),

@@ -29,6 +29,9 @@ const MAX_TAGS = 4096
 const CHECKS_PER_MS = 1000
 const MAX_CHECKS = 30_000
 
+/** The status warns of a timer that is this late. */
+const OVERDUE_MS = 60_000
+
 /** Timers that lack room in the store are tried again after a time that doubles from the first to the second. */
 const MIN_BACKOFF_MS = 100
 const MAX_BACKOFF_MS = 3200
@@ -42,6 +45,7 @@ interface Attempt {
   readonly timer: DueTimer
   readonly reason: string | null
   readonly command: Uint8Array
+  readonly stack?: string | undefined
 }
 
 /**
@@ -63,6 +67,9 @@ export class Timers extends DueRounds<DueTimer> {
   /** Whether the round that is being built has room for a timer without priority, and whether the last one has it. */
   #hasRoom = true
   #hasPriority = true
+  /** The earliest timer, and the agreed time since which it has been that. Only one that is due at once needs it. */
+  #earliest: { readonly id: number; readonly sinceMs: number } | null = null
+  #isFirst = false
   /** The marks for the next round. */
   #failures: Attempt[] = []
   /** The ids of the timers that have lacked room, and are left out until {@link #retryMs}. */
@@ -85,7 +92,22 @@ export class Timers extends DueRounds<DueTimer> {
     return this.#timers?.nextMs ?? Number.POSITIVE_INFINITY
   }
 
+  /** How late the earliest timer is, in ms. One that is due at once has no time, so its wait here counts. */
+  get overdueMs(): number {
+    const passedMs = Math.max(this.#options.time.passed(), 0)
+    return Math.max(Math.floor(passedMs - (this.nextMs > 1 ? this.nextMs : (this.#earliest?.sinceMs ?? passedMs))), 0)
+  }
+
+  get warnings(): string[] {
+    const [failed, { overdueMs }] = [this.#options.machine.keyspace?.timers?.failed ?? 0, this]
+    return [
+      ...(failed > 0 ? [`${failed} timer(s) failed, and wait to be retried: run \`epaxos timers --failed\``] : []),
+      ...(overdueMs >= OVERDUE_MS ? ['a timer is more than a minute overdue: run `epaxos timers`'] : []),
+    ]
+  }
+
   protected override idle(): void {
+    if (this.nextMs > 1) this.#earliest = null
     this.#backoffMs = MIN_BACKOFF_MS
     this.#size = MIN_SIZE
   }
@@ -94,10 +116,13 @@ export class Timers extends DueRounds<DueTimer> {
     const { clock, identity } = this.#options
     if (clock.now() >= this.#retryMs) this.#postponed.clear()
     this.#found.clear()
+    this.#isFirst = true
     return (this.#timers as MachineTimers).due(() => this.passedMs, identity.cluster, this.#isWanted)
   }
 
   readonly #isWanted = (hash: number, atMs: number, id: number): boolean => {
+    if (this.#isFirst && this.#earliest?.id !== id) this.#earliest = { id, sinceMs: this.passedMs }
+    this.#isFirst = false
     if (!this.isMine(hash, atMs) || this.#postponed.has(id)) return false
     const count = this.#found.get(hash) ?? 0
     this.#hasPriority = count < TAG_QUOTA
@@ -139,20 +164,24 @@ export class Timers extends DueRounds<DueTimer> {
   }
 
   #executed(round: readonly Attempt[], results: ResultReader): void {
-    for (const { timer, reason } of round) {
+    for (const attempt of round) {
+      const { timer, reason, stack } = attempt
       results.next()
       const { status, result } = results
       if (status !== Status.applied && status !== Status.exceeded) continue
       const excess = errorOf(status, { result })
       const isFull = excess?.code === ErrorCode.memoryFull
       if (reason !== null) {
-        if (isFull) this.#failures.push({ timer, reason, command: timer.fail('') })
-        else if (excess === null && timer.hasFailed(result))
-          this.#options.logger.warn({ timer: timer.name, error: reason }, 'a timer has failed, and is kept')
+        if (isFull) this.#failures.push({ ...attempt, command: timer.fail('') })
+        else if (excess === null && timer.hasFailed(result)) {
+          const fields = { timer: timer.name, error: reason, stack }
+          this.#options.logger.warn(fields, 'a timer has failed, and is kept')
+          this.#timers?.onFailed?.(fields)
+        }
       } else if (isFull) this.#postpone(timer)
       else {
         const error = excess?.message ?? timer.errorOf(result)
-        if (error !== null) this.#failures.push(failure(timer, error))
+        if (error !== null) this.#failures.push({ ...failure(timer, error), stack: timer.takeStack() })
       }
     }
   }
