@@ -48,4 +48,13 @@ export {
 export { type SetOptions, setCommand, type Ttl } from './store/encoding/string-commands.ts'
 export type { CommandEvent } from './store/json/call-observer.ts'
 export { agreedTime, machineVersion } from './store/json/context.ts'
-export type { JsonCommands, JsonRead, JsonUpdate, JsonView, JsonWrite, Tx, View } from './store/json/types.ts'
+export type {
+  CheckedCommands,
+  JsonCommands,
+  JsonRead,
+  JsonUpdate,
+  JsonView,
+  JsonWrite,
+  Tx,
+  View,
+} from './store/json/types.ts'

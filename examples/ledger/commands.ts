@@ -32,6 +32,9 @@ interface Data {
   events: LedgerEvent[]
 }
 
+/** It also checks the command and the arguments of a timer. */
+type TimerTx = Tx<Data, typeof commands>
+
 /** For how long a repeated request is recognized. */
 export const REQUEST_TTL_MS = 24 * 3600_000
 
@@ -128,7 +131,7 @@ export const commands = {
   /** Sets money aside. Unless it is captured within `ms`, a timer releases it. */
   hold: {
     keys: oneAccount,
-    update: (tx: Tx<Data>, account: string, id: string, amount: number, ms: number) =>
+    update: (tx: TimerTx, account: string, id: string, amount: number, ms: number) =>
       once(tx, account, id, `hold ${amount} for ${ms}`, () => {
         assertPositive(amount)
         assertPositive(ms)

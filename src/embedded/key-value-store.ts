@@ -3,7 +3,7 @@ import type { MachineFactory } from '../consensus/execution/machine.ts'
 import { ErrorCode } from '../core/base/errors.ts'
 import { RedisScripts } from '../server/redis/script-runner.ts'
 import { checkCommands } from '../store/json/check.ts'
-import type { JsonCommands } from '../store/json/types.ts'
+import type { CheckedCommands, JsonCommands } from '../store/json/types.ts'
 import { KeyValueMachine } from '../store/key-value/machine.ts'
 
 export interface KeyValueStoreOptions<Commands extends JsonCommands = JsonCommands> {
@@ -13,7 +13,7 @@ export interface KeyValueStoreOptions<Commands extends JsonCommands = JsonComman
    * The functions run on every replica, so they must be deterministic: they may use only their transaction or values,
    * their arguments, `agreedTime` and `machineVersion`, and no clock, randomness or file.
    */
-  readonly commands?: (Commands & JsonCommands) | undefined
+  readonly commands?: (Commands & JsonCommands & NoInfer<CheckedCommands<Commands>>) | undefined
   /**
    * The version of the commands; by default their highest `since`. To change what a function does, increment it, and
    * keep the old behaviour while `machineVersion()` is lower, because a restart replays old calls (docs/releases.md).
@@ -52,7 +52,7 @@ export interface JsonMachine<Commands extends JsonCommands = JsonCommands>
  * `EpaxosError` with code `configuration` if a command or an option is invalid.
  */
 export function jsonMachine<Commands extends JsonCommands>(
-  commands: Commands,
+  commands: Commands & NoInfer<CheckedCommands<Commands>>,
   options: Pick<KeyValueStoreOptions, 'version'> = {},
 ): JsonMachine<Commands> {
   assertNames('a jsonMachine', options, ['version'], ErrorCode.configuration)

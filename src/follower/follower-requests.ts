@@ -132,7 +132,7 @@ export class FollowerRequests {
         this.#forward(group, 'linearizable', respond, requester)
       } else this.#reads.query(group, upTo ?? (mode === 'local' ? mode : 'stale'), respond, requester)
     } else if (upTo !== null) {
-      if (!this.#reads.submit(group, clock.now(), upTo, respond, false, requester)) throw invalidMinRead()
+      if (!this.#reads.submit(group, clock.now(), upTo, respond, false, requester)) throw invalidMinRead(group, machine)
     } else if (mode === 'stale' || (mode === 'local' && !this.#mayBeDue(group)))
       this.#staleReads.submit(group, respond, requester, mode === 'stale')
     else this.#forward(group, mode, respond, requester)

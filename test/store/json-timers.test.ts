@@ -2,7 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Client } from '../../src/client/client.ts'
 import { ResultBuffer } from '../../src/consensus/execution/result-buffer.ts'
-import { agreedTime, connect, jsonMachine, type Tx } from '../../src/index.ts'
+import type { CheckedCommands, JsonCommands, Tx, View } from '../../src/index.ts'
+import { agreedTime, connect, jsonMachine, KeyValueStore } from '../../src/index.ts'
 import { mayDo } from '../../src/store/commands/permission.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { hashSlotOf } from '../../src/store/encoding/hash-slots.ts'
@@ -88,7 +89,7 @@ test('are set only within the keys of their transaction, and are rolled back wit
   const db = await connect(cluster.replica(0))
   const refused: readonly (readonly [RegExp, Step])[] = [
     [/not declared/, ['schedule', '{b}', 1, 'count', '{a}']],
-    [/not declared/, ['schedule', '{a}', 1, 'count', '{b}']],
+    [/"{b}" is not declared.*the timer "{a}" needs it to call count/, ['schedule', '{a}', 1, 'count', '{b}']],
     [/not declared/, ['cancel', '{b}']],
     [/is reserved/, ['schedule', 'locks/a', 1, 'count', '{a}']],
     [/a command that writes/, ['schedule', '{a}', 1, 'see', ['{a}']]],
@@ -96,12 +97,18 @@ test('are set only within the keys of their transaction, and are rolled back wit
     [/invalid key/, ['schedule', '{a}', 1, 'count']],
     [/invalid atMs/, ['schedule', '{a}', 1.5, 'count', '{a}']],
     [/invalid atMs/, ['schedule', '{a}', 0, 'count', '{a}']],
+    [/such as agreedTime.*got 60000$/, ['schedule', '{a}', 60_000, 'count', '{a}']],
+    [/invalid atMs/, ['schedule', '{a}', Date.UTC(2001, 0) - 1, 'count', '{a}']],
+    [/invalid atMs/, ['schedule', '{a}', 2 ** 53, 'count', '{a}']],
+    [/got string$/, ['schedule', '{a}', `${2 ** 50}`, 'count', '{a}']],
     [/the limit is 4096/, ['schedule', '{a}', 1, 'count', '{a}', 'x'.repeat(4096)]],
   ]
-  const valid: Step = ['schedule', '{a}valid', 2 ** 50, 'count', '{a}']
+  const valid: Step = ['schedule', '{a}valid', 2 ** 50 + 0.25, 'count', '{a}']
   for (const [why, step] of refused) await rejects(db.call('do', ['{a}', 'locks/a'], valid, step), why, `${step}`)
   await rejects(db.call('see', ['{a}'], valid), /must not change/)
   assert.equal(await listed(db), [])
+  await db.call('do', ['{a}'], valid)
+  assert.is((await db.timers().next()).value?.atMs, 2 ** 50 + 1)
 })
 
 test('each of many runs once through a crash, a partition and a restart of all replicas', async () => {
@@ -220,7 +227,9 @@ test('none runs while the cluster is read-only', async () => {
 
 type Store = ReturnType<typeof machine.create>
 
-function apply(store: Store, command: Uint8Array, nowMs = 5000): Uint8Array {
+const Y2001 = Date.UTC(2001, 0)
+
+function apply(store: Store, command: Uint8Array, nowMs = Y2001 + 5000): Uint8Array {
   const [bytes, result] = [command.slice(), new ResultBuffer()]
   result.begin()
   store.stamp(bytes, 0, bytes.length, () => nowMs)
@@ -234,23 +243,23 @@ function storeWith(...calls: readonly (readonly [string, ...unknown[]])[]): Stor
   return store
 }
 
-const dueIn = (store: Store, cluster = 'plain') => [...store.timers.due(() => 9000, cluster, () => true)]
+const dueIn = (store: Store, cluster = 'plain') => [...store.timers.due(() => Y2001 + 9000, cluster, () => true)]
 
 test('a command that fires one has no effect if it is early, repeated or stale', () => {
-  const store = storeWith(timer('a', 7000, 'count', 'a'))
+  const store = storeWith(timer('a', Y2001 + 7000, 'count', 'a'))
   const stale = dueIn(store)[0]?.fire as Uint8Array
-  apply(store, jsonCall('do', timer('a', 8000, 'count', 'a').slice(1)).command)
+  apply(store, jsonCall('do', timer('a', Y2001 + 8000, 'count', 'a').slice(1)).command)
   const fire = dueIn(store)[0]?.fire as Uint8Array
   const hash = store.stateHash()
-  for (const nowMs of [0, 7999]) apply(store, fire, nowMs)
-  apply(store, stale, 9000)
+  for (const nowMs of [0, Y2001 + 7999]) apply(store, fire, nowMs)
+  apply(store, stale, Y2001 + 9000)
   assert.is(store.stateHash(), hash)
-  for (let i = 0; i < 2; i++) apply(store, fire, 8000)
+  for (let i = 0; i < 2; i++) apply(store, fire, Y2001 + 8000)
   assert.is(store.stateHash(), storeWith(['count', 'a']).stateHash())
 })
 
 test('are in the hash, the size and the snapshot, until FLUSHALL', () => {
-  const [empty, store] = [storeWith(), storeWith(timer('a', 7000, 'count', 'a'))]
+  const [empty, store] = [storeWith(), storeWith(timer('a', Y2001, 'count', 'a'))]
   const stateOf = (one: Store) => [one.stateHash(), one.stateSum(), one.liveBytes, one.timers.nextMs]
   for (const [at, value] of stateOf(store).entries()) assert.is.not(value, stateOf(empty)[at])
   const [before, capture] = [stateOf(store), store.capture()]
@@ -269,7 +278,7 @@ test('a shard keeps its own, and refuses one whose command has keys of another s
   const shard = `plain.slots-0-${high - 1}`
   assert.ok(low < high)
   const both: Step = ['schedule', '{b}both', 1, 'count', '{a}']
-  const store = storeWith(timer('{a}', 1, 'count', '{a}'), timer('{b}', 2, 'count', '{b}'), [
+  const store = storeWith(timer('{a}', 1, 'count', '{a}'), timer('{b}', Y2001, 'count', '{b}'), [
     'do',
     ['{a}', '{b}'],
     both,
@@ -321,6 +330,49 @@ test('checkMachine fires them, and finds one that is not deterministic', () => {
     draw: { keys: () => ['a'], update: (tx) => tx.put('a', Math.random()) },
   })
   throws(() => checkMachine(random, [timer('a', 1, 'draw')]), /the timer "a" leads to another state/)
+})
+
+test('the types reject wrong calls of timers, other parameters of keys, and results that are not JSON', () => {
+  const keys = (id: string) => [id]
+  const commands = {
+    see: { keys, view: (tx: View, id: string) => tx.get(id) },
+    end: { keys, update: (tx: Tx, id: string, count: number) => tx.put(id, count) },
+    again: {
+      keys,
+      update(tx: Tx<Record<string, number>, typeof commands>, id: string) {
+        tx.schedule(id, 1, 'again', id)
+        tx.schedule(id, 1, 'end', id, 1)
+        // @ts-expect-error: there is no such command.
+        tx.schedule(id, 1, 'edn', id, 1)
+        // @ts-expect-error: an argument is missing.
+        tx.schedule(id, 1, 'end', id)
+        // @ts-expect-error: an argument has another type.
+        tx.schedule(id, 1, 'end', id, '1')
+        // @ts-expect-error: the command only reads.
+        tx.schedule(id, 1, 'see', id)
+      },
+    },
+    arrow: { keys, update: (tx: Tx<object, typeof commands>, id: string) => tx.schedule(id, 1, 'arrow', id) },
+  }
+  const { command, parse } = jsonCall('again', ['a'])
+  throws(() => parse(apply(jsonMachine(commands).create() as never, command)), /a command that writes, got edn/)
+  // @ts-expect-error: the first parameters differ.
+  jsonMachine({ a: { keys, update: (_: Tx, id: number) => id } })
+  // @ts-expect-error: the parameters are swapped.
+  jsonMachine({ a: { keys: (id: string, _: number) => [id], read: (_: unknown[], n: number, id: string) => id + n } })
+  // @ts-expect-error: a date is not JSON.
+  jsonMachine({ a: { keys, update: () => new Date(0) } })
+  // @ts-expect-error: neither is a nested map.
+  new KeyValueStore({ commands: { a: { keys, run: () => ({ result: { all: [new Map()] } }) } } })
+  type Json = string | Json[] | { [name: string]: Json }
+  const wrapped = <Commands extends JsonCommands>(given: Commands & CheckedCommands<Commands>) =>
+    jsonMachine<Commands>(given)
+  wrapped({
+    unchecked: { keys, update: (_: Tx, id: unknown) => id },
+    narrower: { keys, update: (_: Tx, id: 'a' | 'b', more?: number) => ({ id, more }) },
+    shorter: { keys: (id: string, other: string) => [id, other], view: (): Json => 'a' },
+    rest: { keys: (...ids: string[]) => ids, view: (_: View, first: string) => [first] as const },
+  })
 })
 
 test.run()

@@ -349,6 +349,42 @@ test('passes a correct machine, and leaves Date as it was', () => {
   assert.is(Date, before)
 })
 
+const { Now } = Temporal
+
+/** Each gives the same value in two runs within a minute, unless its clock is shifted; or it is random. */
+const SOURCES: readonly (() => unknown)[] = [
+  () => Date().slice(0, 15),
+  () => Math.floor(Now.instant().epochMilliseconds / 1e10),
+  () => Temporal.Now.zonedDateTimeISO('UTC').year,
+  () => Temporal.Now.plainDateTimeISO().year,
+  () => Temporal.Now.plainDateISO().year,
+  () => Temporal.Now.plainTimeISO().hour,
+  () => new Intl.DateTimeFormat('en').format(),
+  () => new Intl.DateTimeFormat('en').formatToParts(),
+  () => Math.floor(performance.now() / 1e9),
+  () => performance.timeOrigin,
+  () => Math.floor(process.hrtime()[0] / 1e8),
+  () => Number(process.hrtime.bigint() / 10n ** 17n),
+  () => Math.floor(process.uptime() / 1e6),
+  () => crypto.randomUUID(),
+  () => [...crypto.getRandomValues(new Uint32Array(2))],
+]
+
+test('finds each clock and source of chance of Node, permits fixed dates, and restores the clocks', () => {
+  const check = (source: () => unknown) =>
+    checkMachine(jsonMachine({ a: { keys: () => ['a'], update: (tx) => tx.put('a', source()) } }), [['a']])
+  const clocks = () => [Date.now, Now.instant, performance.now, performance.timeOrigin, process.hrtime, process.uptime]
+  const before = clocks()
+  for (const source of SOURCES) assert.match(thrownBy(() => check(source)).message, /rule \(determinism\)/)
+  check(() => [
+    new Date(0).toJSON(),
+    new Intl.DateTimeFormat('en').format(0),
+    `${Temporal.PlainDate.from('2030-01-01')}`,
+  ])
+  assert.ok(clocks().every((clock, at) => clock === before[at]))
+  assert.is(new Intl.DateTimeFormat('en', { year: 'numeric' }).format(), `${new Date().getFullYear()}`)
+})
+
 test('restores the chunks as they were yielded, which a machine may iterate twice and modify', () => {
   const byAccount: Change = (_, accounts) => ({
     snapshot: () => [...accounts].sort(([a], [b]) => a - b).map(encode),

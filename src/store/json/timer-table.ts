@@ -6,6 +6,7 @@ import { isOutOfMemory } from '../../core/base/errors.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { stringOf } from '../keyspace/paged-string.ts'
 import type { SentCall } from './call.ts'
+import { bad } from './run.ts'
 import { charge } from './stored.ts'
 import { transientBytes } from './text.ts'
 import { joinTimer, splitTimer, type TimerCommand } from './timer-commands.ts'
@@ -15,6 +16,17 @@ export const MAX_TIMER_BYTES = 4096
 
 /** A longer reason of a failure is cut, in UTF-16 code units. */
 export const MAX_REASON_LENGTH = 256
+
+/** The start of the year 2001. An earlier time is a delay, or in seconds, and would make a recurring timer spin. */
+const MIN_TIMER_MS = 978_307_200_000
+
+/** Rounds the time of a new timer up. Throws an `EpaxosError` with code `bad_command` if it is no time. */
+export function timeOfTimer(given: unknown): number {
+  const atMs = typeof given === 'number' ? Math.ceil(given) : Number.NaN
+  if (atMs === 1 || (Number.isSafeInteger(atMs) && atMs >= MIN_TIMER_MS)) return atMs
+  const rule = 'a time in ms since 1970, such as agreedTime() + 60000, or 1 for at once'
+  throw bad(`invalid atMs: must be ${rule}, got ${typeof given === 'number' ? given : typeof given}`)
+}
 
 /** Stores a timer, in place of any other with that name. `atMs` is 0 for one that has failed. */
 export function putTimer(timers: Keyspace, name: Uint8Array, atMs: number, value: string): void {

@@ -30,7 +30,7 @@ import {
 import { charge, storedValue } from './stored.ts'
 import { jsonText, parseValue } from './text.ts'
 import { joinTimer } from './timer-commands.ts'
-import { callOfTimer, MAX_TIMER_BYTES, putTimer } from './timer-table.ts'
+import { callOfTimer, MAX_TIMER_BYTES, putTimer, timeOfTimer } from './timer-table.ts'
 import type { JsonUpdate, JsonView, Tx } from './types.ts'
 
 /** The cost of one call of a method, beyond that of its keys and bytes, in ns. */
@@ -145,10 +145,13 @@ export class Transaction implements Tx {
     })
   }
 
-  schedule(name: string, atMs: number, command: string, ...args: unknown[]): void {
+  schedule(name: string, givenMs: number, command: string, ...args: unknown[]): void {
     const key = this.#key(name)
+    const { checksTimers } = this.#options.keyspace.format
+    const atMs = checksTimers ? timeOfTimer(givenMs) : givenMs
     if (!(Number.isSafeInteger(atMs) && atMs > 0)) throw bad(`invalid atMs: must be a positive integer, got ${atMs}`)
-    const text = jsonText([atMs, String(command), givenArguments(args)], 'the timer')
+    const called = String(command)
+    const text = jsonText([atMs, called, givenArguments(args)], 'the timer')
     const { length } = encoded(JSON.stringify(name) + text, 'the timer')
     if (length > MAX_TIMER_BYTES)
       throw new EpaxosError(ErrorCode.tooLarge, `the timer has ${length} bytes, the limit is ${MAX_TIMER_BYTES}`)
@@ -156,7 +159,8 @@ export class Transaction implements Tx {
     this.#access(() => {
       meter.spend(ACCESS_WORK * keys.length)
       // So the timer stays within the shard and the roles for which this call was checked.
-      for (const other of keys) this.#check(other, false)
+      const owner = checksTimers ? `, but the timer ${JSON.stringify(name)} needs it to call ${called}` : ''
+      for (const other of keys) this.#check(other, false, owner)
       this.#check(key, true)
       putTimer(this.#options.keyspace.timers as Keyspace, key, atMs, joinTimer(text, null))
     })
@@ -223,12 +227,13 @@ export class Transaction implements Tx {
     if (!isReserved(key)) this.#options.expire(key)
   }
 
-  #check(key: Uint8Array, writes: boolean): void {
+  /** @param why ends the error for a key that is not declared */
+  #check(key: Uint8Array, writes: boolean, why = ''): void {
     const { maxKeyBytes } = this.#options.keyspace.format
     if (key.length > maxKeyBytes) throw bad(`invalid key: must be 1 to ${maxKeyBytes} bytes long`)
     if (!this.#isInScope(key)) {
       const name = JSON.stringify(new TextDecoder().decode(key))
-      throw bad(`the key ${name} is not declared in keys, and shares no {tag} with a key that is`)
+      throw bad(`the key ${name} is not declared in keys, and shares no {tag} with a key that is${why}`)
     }
     if (writes && this.#isView) throw bad('a view must not change anything')
     if (writes && isReserved(key)) throw reservedError(key)

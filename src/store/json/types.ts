@@ -47,8 +47,11 @@ export interface View<Data = AnyData> {
   redis(name: string, ...args: readonly (string | number | bigint)[]): Any
 }
 
-/** Also changes those keys. Later reads see the changes. If the function throws, all of them are rolled back. */
-export interface Tx<Data = AnyData> extends View<Data> {
+/**
+ * Also changes those keys. Later reads see the changes. If the function throws, all of them are rolled back. To check
+ * the calls of timers too, use an alias such as `type MyTx = Tx<Data, typeof commands>`; inline, the type is circular.
+ */
+export interface Tx<Data = AnyData, Commands = JsonCommands> extends View<Data> {
   /** Stores a value as JSON text of up to 1 MiB. The key expires after `ttlMs`; without it, it loses its TTL. */
   put<Key extends KeyOf<Data>>(key: Key, value: Data[Key], options?: { readonly ttlMs?: number | undefined }): void
   /** Returns whether the key existed. */
@@ -60,17 +63,23 @@ export interface Tx<Data = AnyData> extends View<Data> {
   append<Key extends KeyOf<Data>>(key: Key, event: Data[Key] extends readonly (infer Event)[] ? Event : never): number
   /**
    * Sets a timer, in place of any other with that name. It calls a command that writes, exactly once, at or after
-   * `atMs`, in agreed ms since 1970. Its name and the keys of that call must be keys that this transaction can reach,
-   * but the name refers to no key. Name, command and arguments may have 4 KiB together, as JSON text.
+   * `atMs`: agreed ms since 1970, from the year 2001 on; or 1 for at once. Its name and the keys of that call must be
+   * keys that this transaction can reach, but the name refers to no key. Name, command and arguments may have 4 KiB
+   * together, as JSON text.
    */
-  schedule(name: string, atMs: number, command: string, ...args: unknown[]): void
+  schedule<Name extends NameWith<Commands, 'update' | 'run'>>(
+    name: string,
+    atMs: number,
+    command: Name,
+    ...args: ArgumentsOf<Commands[Name]>
+  ): void
   /** Removes a timer, pending or failed. Returns whether it existed. */
   cancel(name: string): boolean
 }
 
 /** A command that works on a transaction. The call resolves with the value that `update` returns. */
 export interface JsonUpdate extends JsonCommandBase {
-  readonly update: (tx: Tx<Any>, ...args: Any[]) => unknown
+  readonly update: (tx: Tx<Any, Any>, ...args: Any[]) => unknown
 }
 
 /** Like {@link JsonUpdate}, but read-only. */
@@ -92,11 +101,23 @@ type CommandsOf<Machine> = Machine extends HasCommands<infer Commands> ? Command
 
 export type JsonName<Machine> = keyof CommandsOf<Machine> & string
 
+/** The names of the commands that may have one of these functions. */
+type NameWith<Commands, Kind> = {
+  [Name in keyof Commands]: [KindOf<Commands[Name]> & Kind] extends [never] ? never : Name
+}[keyof Commands] &
+  keyof Commands &
+  string
+
+type KindOf<Command> = Command extends unknown ? keyof Command : never
+
+/** The names of the read-only commands. */
+export type JsonReadName<Machine> = NameWith<CommandsOf<Machine>, 'view' | 'read'> & JsonName<Machine>
+
 type FunctionOf<Command> = Command extends unknown
   ? Command[keyof Command & ('update' | 'view' | 'run' | 'read')]
   : never
 
-type ArgumentsAfterValues<Run> = Run extends (values: Any, ...args: infer Args) => unknown ? Args : never
+type ArgumentsAfterValues<Run> = Run extends (values: Any, ...args: infer Args) => void ? Args : never
 
 type KeyArguments<Command> = Command extends { readonly keys: (...args: infer Args) => unknown } ? Args : never
 
@@ -111,10 +132,9 @@ type Longer<A extends unknown[], B extends unknown[]> = number extends A['length
       ? A
       : B
 
-export type JsonArguments<Machine, Name extends JsonName<Machine>> = Longer<
-  ArgumentsAfterValues<FunctionOf<CommandsOf<Machine>[Name]>>,
-  KeyArguments<CommandsOf<Machine>[Name]>
->
+type ArgumentsOf<Command> = Longer<ArgumentsAfterValues<FunctionOf<Command>>, KeyArguments<Command>>
+
+export type JsonArguments<Machine, Name extends JsonName<Machine>> = ArgumentsOf<CommandsOf<Machine>[Name]>
 
 export type JsonResult<Machine, Name extends JsonName<Machine>> = ResultOf<CommandsOf<Machine>[Name]>
 
@@ -125,3 +145,28 @@ type ResultOf<Command> = Command extends { readonly run: (...args: Any[]) => inf
     : never
 
 type ResultIn<Returned> = Returned extends { readonly result?: infer Given } ? Given : undefined
+
+type NotJson = Date | RegExp | ReadonlyMap<Any, Any> | ReadonlySet<Any> | ArrayBufferView | Promise<Any> | bigint
+
+/** The parts of a type that JSON cannot carry, down to a depth of four; `never` if there are none. */
+type Refused<Type, Depth extends unknown[] = []> = unknown extends Type
+  ? never
+  : Type extends NotJson
+    ? Type
+    : Depth['length'] extends 4
+      ? never
+      : Type extends readonly (infer Item)[]
+        ? Refused<Item, [...Depth, 0]>
+        : Type extends object
+          ? Refused<Type[keyof Type], [...Depth, 0]>
+          : never
+
+/**
+ * What `jsonMachine` requires of commands: `keys` has the parameters of the function, and the result is JSON. As a
+ * method, `keys` may also narrow a parameter.
+ */
+export type CheckedCommands<Commands> = {
+  readonly [Name in keyof Commands]: [Refused<ResultOf<Commands[Name]>>] extends [never]
+    ? { keys(...args: [...ArgumentsAfterValues<FunctionOf<Commands[Name]>>, ...Any[]]): unknown }
+    : { readonly 'the result must be JSON, but has': Refused<ResultOf<Commands[Name]>> }
+}

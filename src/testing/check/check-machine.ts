@@ -33,8 +33,8 @@ const REPEATS = 10
  * reads change nothing, snapshots hold the whole state, and commands whose footprints do not conflict commute, in state
  * and in results. It finds only what the commands exercise.
  *
- * It is synchronous. It opens one machine at a time, and closes each (`lifecycle.close`). For some runs it replaces the
- * global `Date`; it cannot shift a clock that native code reads, such as that of a database.
+ * It is synchronous. It opens one machine at a time, and closes each (`lifecycle.close`). For some runs it shifts the
+ * clocks of JavaScript; it cannot shift a clock that native code reads, such as that of a database.
  *
  * @param make returns a new machine in its initial state, which shares nothing with earlier ones; or is a factory
  * @param commands applied in order, to reach the states in which the checks run; 10 to 30 are typical. The first

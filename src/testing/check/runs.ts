@@ -3,6 +3,7 @@
 import { NOT_WANTED } from '../../consensus/execution/result-buffer.ts'
 import { EVERYTHING, type Footprint } from '../../core/engine/footprint.ts'
 import { alone, type Command, embedded, footprintOf, keysOf, PADDING, type Range } from './commands.ts'
+import { atLaterDate } from './later-date.ts'
 import { type Reference, stateAfter } from './reference.ts'
 import type { Result, Subject } from './subject.ts'
 import { blaming, MachineCheckError, type MachineRule } from './violation.ts'
@@ -32,25 +33,6 @@ export function checkDeterminism(reference: Reference): void {
       subject.apply(command, { rule }),
     ),
   )
-}
-
-/** About 20 years, and a part of every smaller unit of time. */
-const LATER_MS = 634_567_891_234
-
-/** Replaces the global `Date` while `run` runs, because two runs would otherwise fall into the same millisecond. */
-function atLaterDate(run: () => void): void {
-  const { Date: original } = globalThis
-  const now = () => original.now() + LATER_MS
-  const later = new Proxy(original, {
-    get: (target, name) => (name === 'now' ? now : Reflect.get(target, name)),
-    construct: (target, args, derived) => Reflect.construct(target, args.length === 0 ? [now()] : args, derived),
-  })
-  Reflect.set(globalThis, 'Date', later)
-  try {
-    run()
-  } finally {
-    Reflect.set(globalThis, 'Date', original)
-  }
 }
 
 export function checkBuffers(reference: Reference): void {

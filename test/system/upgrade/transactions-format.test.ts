@@ -80,6 +80,13 @@ const CASES: Readonly<Record<string, readonly Uint8Array[]>> = {
   ],
 }
 
+/** The cases that were added with format 18. */
+const SINCE_18: typeof CASES = {
+  'the times of timers': [0.5, 1.5, 978_307_199_999, 978_307_199_999.5, 2 ** 53, '1', null].map((atMs) =>
+    update(['schedule', '{a}t', atMs, 'add']),
+  ),
+}
+
 function* samplesOf(commands: readonly Uint8Array[], version: ClusterVersion): Samples {
   const observed = new ObservedStore(OWN_PARTS, version, COMMANDS)
   // As in a group whose replica knows that the stamps have passed.
@@ -92,7 +99,8 @@ function* samplesOf(commands: readonly Uint8Array[], version: ClusterVersion): S
 
 test('have the pinned footprints, effects, results, charges and snapshots', () => {
   for (const version of VERSIONS.filter(({ format }) => format >= 17)) {
-    const pins = Object.entries(CASES).map(([name, commands]) => digested([name, () => samplesOf(commands, version)]))
+    const cases = version.format >= 18 ? { ...CASES, ...SINCE_18 } : CASES
+    const pins = Object.entries(cases).map(([name, commands]) => digested([name, () => samplesOf(commands, version)]))
     assertPinned('transactions', version, pins)
   }
 })

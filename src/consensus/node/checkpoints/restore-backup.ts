@@ -49,6 +49,8 @@ export interface RestoreBackupOptions {
 
 const OPTIONS = ['file', 'data', 'id', 'replicas', 'cluster', 'journal', 'machine', 'tokenFloor', 'progress']
 
+const OTHER_MACHINE = 'call restoreBackup with the state machine of the application that took it'
+
 /** Disk space needed in addition to the state: LMDB's own pages for the checkpoint and the journal. */
 const SPARE_BYTES = 1 << 20
 
@@ -99,10 +101,11 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
     const addresses = Array.from({ length: replicas }, (_, row) => `replica-${row}:1`)
     const [written, clusterVersion] = [clusterVersionOf(reader.header), knownWith(machine)]
     if (!supports(clusterVersion, written)) {
+      const remedy = written.machine > clusterVersion.machine ? `: ${OTHER_MACHINE}` : ''
       throw new EpaxosError(
         ErrorCode.wrongFormat,
         `the backup requires ${clusterVersionText(written)}, ` +
-          `but this binary supports only ${clusterVersionText(clusterVersion)}`,
+          `but this binary supports only ${clusterVersionText(clusterVersion)}${remedy}`,
       )
     }
     const members = initialMembership(addresses, { clusterVersion })
@@ -115,7 +118,14 @@ async function createDirectory(options: RestoreBackupOptions, machine: StateMach
     })
     state.end(0)
     machine.versioning?.useVersion(written)
-    state.executor.restore((section) => reader.chunks(section))
+    try {
+      state.executor.restore((section) => reader.chunks(section))
+    } catch (cause) {
+      // A backup does not name its state machine, but the checksums of the file have been verified.
+      if (machine.keyspace === undefined || (cause as EpaxosError).code !== ErrorCode.corrupt) throw cause
+      const why = `the backup is intact, but not of a key-value store: ${OTHER_MACHINE}`
+      throw new EpaxosError(ErrorCode.wrongFormat, why, { cause })
+    }
     machine.versioning?.useVersion(clusterVersion)
     machine.keyspace?.adoptBackup(cluster, about.cluster)
     const { tokenFloor: wanted } = options

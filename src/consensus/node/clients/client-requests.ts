@@ -302,7 +302,7 @@ export class ClientRequests {
   ): void {
     if (mode === 'min') {
       if (to.reads.submit(group, nowMs, upTo(to, min), respond, false, requester)) return
-      throw invalidMinRead()
+      throw invalidMinRead(group, to.options.machine)
     }
     const isLocal = mode === 'local' && this.#isFresh
     if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester, false)
@@ -342,14 +342,15 @@ export function queryInLog(): EpaxosError {
   return new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
 }
 
-export function invalidMinRead(): EpaxosError {
-  return new EpaxosError(ErrorCode.badCommand, 'invalid min read: a command must write no key, and read 1 to 512')
+export function invalidMinRead(group: Uint8Array, machine: StateMachine): EpaxosError {
+  assertOnlyReads(group, machine)
+  return new EpaxosError(ErrorCode.badCommand, 'invalid min read: a command must read 1 to 512 keys')
 }
 
 /** Throws an `EpaxosError` with code `bad_command` if the group may write. */
 export function assertOnlyReads(group: Uint8Array, machine: StateMachine): void {
   if (prepareGroup(Uint8Array.from(group), machine, new FootprintBuilder(), null).writeCommands > 0)
-    throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: propose this command instead')
+    throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: send this command with call or propose')
 }
 
 /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */

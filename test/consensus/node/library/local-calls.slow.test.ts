@@ -32,8 +32,10 @@ test('a replica that is cut off serves them, for one key or several, and refuses
       assert.is(await caller.callLocal('sum', keys), 1)
       assert.is(await caller.callLocal('sum', keys, { consistency: 'stale' }), 1)
     }
-    await rejects(caller.callLocal('set', ['a', 3]), ['bad_command', /must write no key/])
-    await rejects(caller.callLocal('set', ['a', 3], { consistency: 'stale' }), ['bad_command', /must not write/])
+    for (const consistency of ['min', 'stale'] as const) {
+      // @ts-expect-error: the command writes.
+      await rejects(caller.callLocal('set', ['a', 3], { consistency }), ['bad_command', /must not write: .* with call/])
+    }
     await rejects(caller.callLocal('sum', []), ['bad_command', /read 1 to 512/])
     await rejects(caller.callLocal('sum', 'a' as never), ['bad_command', /must be an array/])
     await rejects(caller.callLocal('sum', ['a'], { consistency: 'log' as never }), ['bad_command', /min or stale/])

@@ -65,6 +65,7 @@ const OLDER_FORMAT: readonly Mutant[] = [
   early('refusesRounding', 17),
   early('timesTokens', 17),
   early('lowersStamps', 18),
+  early('checksTimers', 18),
   unchecked('a footprint', ignored('store/key-value/machine.ts', 'keys, this.format)', 'this.format')),
   unchecked('the key of an item', { file: OPERATIONS, from: 'keyLength > format.maxKeyBytes', to: 'keyLength > 8192' }),
   unchecked('the footprint of a data command', ignored(OPERATIONS, 'keyEnd, end, format), keys', 'format')),

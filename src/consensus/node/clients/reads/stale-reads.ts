@@ -130,7 +130,8 @@ export class StaleReads implements TurnPart {
     const keys = this.#keys
     keys.clear()
     addFootprint(machine, bytes, start, end, keys)
-    if (keys.writes > 0) throw new EpaxosError(ErrorCode.badCommand, 'a stale read must not write')
+    if (keys.writes > 0)
+      throw new EpaxosError(ErrorCode.badCommand, 'a stale read must not write: send this command with call or propose')
     addTime(machine, bytes, start, end, time)
   }
 
