@@ -51,6 +51,8 @@ const machine = jsonMachine({
   },
 })
 
+const allowFailedTimers = true
+
 /** Sets a timer whose name is the only key of its call. */
 const timer = (name: string, atMs: number, command: string, ...args: unknown[]) =>
   ['do', [name], ['schedule', name, atMs, command, ...args]] as ['do', string[], Step]
@@ -138,7 +140,7 @@ test('a backlog of one tag fires in large rounds, and delays no timer of another
   const [count, atMs] = [reduced(100_000, 10_000), cluster.now + 2000]
   for (let first = 0; first < count; first += 500) await replica.call('many', first, 500, atMs)
   // Each member owns some of these tags. They are due with the backlog, during it, or at once.
-  const others = Array.from({ length: 24 }, (_, i) => [`{${i}}`, atMs + 40 * (i >> 2)] as const)
+  const others = Array.from({ length: 24 }, (_, i): [string, number] => [`{${i}}`, atMs + 40 * (i >> 2)])
   for (const [key, dueMs] of others) await replica.call(...timer(key, dueMs, 'note', key, 'due'))
   await cluster.advance(atMs + 300 - cluster.now)
   for (const key of ['{a}', '{b}', '{c}']) {
@@ -147,7 +149,8 @@ test('a backlog of one tag fires in large rounds, and delays no timer of another
   }
   await cluster.advance(250)
   assert.ok(replica.metrics().pendingTimers > count / 4)
-  const lateMs = async ([key, dueMs]: (typeof others)[0]) => JSON.parse((await replica.get(key)) as string)[0][1] - dueMs
+  const lateMs = async ([key, dueMs]: (typeof others)[0]) =>
+    JSON.parse((await replica.get(key)) as string)[0][1] - dueMs
   const latestMs = Math.max(...(await Promise.all(others.map(lateMs))))
   assert.ok(latestMs <= 50 + count / 500, `${latestMs} ms late`)
   while (replica.metrics().pendingTimers > 0) await cluster.advance(100)
@@ -158,7 +161,7 @@ test('a backlog of one tag fires in large rounds, and delays no timer of another
 test('one that throws or exceeds a limit is kept, logged and counted, and can be retried or deleted', async () => {
   const warnings: object[] = []
   const logger = { info() {}, error() {}, warn: (fields: object) => 'timer' in fields && warnings.push(fields) }
-  await using cluster = await testCluster({ machine, logger, maxCommandMemoryBytes: 1 << 20 })
+  await using cluster = await testCluster({ machine, logger, allowFailedTimers, maxCommandMemoryBytes: 1 << 20 })
   const db = await connect(cluster.replica(0))
   await db.call(...timer('{g}', 1, 'guarded'))
   await db.call(...timer('large', 1, 'grow', 'large', 900_000))
@@ -170,6 +173,8 @@ test('one that throws or exceeds a limit is kept, logged and counted, and can be
   assert.is(guarded, '{g}: not\nopen')
   assert.equal([await listed(db, { failed: false }), (await db.keys()).keys, warnings.length], [['later'], [], 2])
   assert.match(JSON.stringify(warnings), '"timer":"{g}","error":"not\\nopen"')
+  assert.match(JSON.stringify(warnings), /"stack":"Error: not\\nopen\\n +at \S*update/)
+  for (const one of cluster.replicas) assert.match(one.status().warnings.join(), /2 timer\(s\) failed/)
   const { pendingTimers, failedTimers } = cluster.replica(1).metrics()
   assert.equal([pendingTimers, failedTimers], [1, 2])
   await db.put('{g}open', 'true')
@@ -177,10 +182,11 @@ test('one that throws or exceeds a limit is kept, logged and counted, and can be
   assert.equal(await Promise.all(changes), [true, false, true, false])
   await cluster.advance(1000)
   assert.equal([await db.get('{g}'), await listed(db)], ['1', ['later']])
+  assert.not.match(cluster.replica(0).status().warnings.join(), /timer/)
 })
 
 test('those that need more work than a trial are resent, and one above the limit holds up no other', async () => {
-  await using cluster = await testCluster({ machine, replicas: 1, maxCommandWorkMs: 2 })
+  await using cluster = await testCluster({ machine, replicas: 1, allowFailedTimers, maxCommandWorkMs: 2 })
   const db = await connect(cluster.replica(0))
   const atMs = cluster.now + 1000
   for (const [at, bytes] of [40_000, 1_000_000, 40_000, 1].entries())
@@ -192,7 +198,7 @@ test('those that need more work than a trial are resent, and one above the limit
 })
 
 test('in a full store, those that add nothing run or fail, and the others wait for room', async () => {
-  await using cluster = await testCluster({ machine, memoryLimitBytes: 1 << 20 })
+  await using cluster = await testCluster({ machine, allowFailedTimers, memoryLimitBytes: 1 << 20 })
   const replica = cluster.replica(0)
   const db = await connect(replica)
   const atMs = cluster.now + 20_000
@@ -210,9 +216,27 @@ test('in a full store, those that add nothing run or fail, and the others wait f
   assert.is(replica.metrics().failedTimers, 1)
   const attempts = cluster.replicas.reduce((sum, one) => sum + (one.metrics().exceeded.growth as number), 0)
   assert.ok(attempts < 19 + 3 * 20, `${attempts} writes were refused`)
+  const warnsOfDelay = () => cluster.replicas.map((one) => /overdue/.test(one.status().warnings.join()))
+  assert.equal(warnsOfDelay(), [false, false, false])
+  await cluster.skip(31_000)
+  assert.equal(warnsOfDelay(), [true, true, true])
   await db.delete('fill0')
   await cluster.advance(4000)
   assert.equal([(await db.get('grows'))?.length, await listed(db, { failed: false })], [100_002, []])
+  assert.equal(warnsOfDelay(), [false, false, false])
+})
+
+test('one that is due at once is overdue only by its wait, and a skip passes it if it cannot run', async () => {
+  await using cluster = await testCluster({ machine, replicas: 1, memoryLimitBytes: 1 << 18 })
+  const replica = cluster.replica(0)
+  await replica.put('fill', 'x'.repeat(200_000))
+  await replica.call(...timer('grows', 1, 'grow', 'grows', 100_000))
+  await replica.call(...timer('k', cluster.now + 3_000_000, 'note', 'k', 'due'))
+  const startMs = cluster.now
+  assert.ok(replica.metrics().timersOverdueMs < 100)
+  await cluster.skip(3_600_000)
+  assert.is(Math.round(replica.metrics().timersOverdueMs / 1000), 3600)
+  assert.is(Math.round((JSON.parse((await replica.get('k')) as string)[0][1] - startMs) / 1000), 3000)
 })
 
 test('none runs while the cluster is read-only', async () => {
@@ -243,7 +267,13 @@ function storeWith(...calls: readonly (readonly [string, ...unknown[]])[]): Stor
   return store
 }
 
-const dueIn = (store: Store, cluster = 'plain') => [...store.timers.due(() => Y2001 + 9000, cluster, () => true)]
+const dueIn = (store: Store, cluster = 'plain') => [
+  ...store.timers.due(
+    () => Y2001 + 9000,
+    cluster,
+    () => true,
+  ),
+]
 
 test('a command that fires one has no effect if it is early, repeated or stale', () => {
   const store = storeWith(timer('a', Y2001 + 7000, 'count', 'a'))
@@ -299,7 +329,7 @@ test('one whose keys have begun to throw a long message is marked, and does not 
     return [key]
   }
   const set = { keys, update: (tx: Tx, key: string) => tx.put(key, 1) }
-  await using cluster = await testCluster({ machine: jsonMachine({ ...STEP_COMMANDS, set }), replicas: 1 })
+  await using cluster = await testCluster({ machine: jsonMachine({ ...STEP_COMMANDS, set }), allowFailedTimers })
   const db = await connect(cluster.replica(0))
   for (const name of ['{k}bad', '{k}good']) await db.call(...timer(name, cluster.now + 1000, 'set', name))
   isStrict = true
@@ -334,12 +364,13 @@ test('checkMachine fires them, and finds one that is not deterministic', () => {
 
 test('the types reject wrong calls of timers, other parameters of keys, and results that are not JSON', () => {
   const keys = (id: string) => [id]
+  type Checked = Tx<Record<string, number>, typeof commands>
   const commands = {
     see: { keys, view: (tx: View, id: string) => tx.get(id) },
     end: { keys, update: (tx: Tx, id: string, count: number) => tx.put(id, count) },
     again: {
       keys,
-      update(tx: Tx<Record<string, number>, typeof commands>, id: string) {
+      update(tx: Checked, id: string) {
         tx.schedule(id, 1, 'again', id)
         tx.schedule(id, 1, 'end', id, 1)
         // @ts-expect-error: there is no such command.
@@ -352,7 +383,7 @@ test('the types reject wrong calls of timers, other parameters of keys, and resu
         tx.schedule(id, 1, 'see', id)
       },
     },
-    arrow: { keys, update: (tx: Tx<object, typeof commands>, id: string) => tx.schedule(id, 1, 'arrow', id) },
+    arrow: { keys, update: (tx: Checked, id: string) => tx.schedule(id, 1, 'arrow', id) },
   }
   const { command, parse } = jsonCall('again', ['a'])
   throws(() => parse(apply(jsonMachine(commands).create() as never, command)), /a command that writes, got edn/)

@@ -16,6 +16,8 @@ const { setImmediate } = globalThis
  */
 export class DemandTime {
   readonly #time = new VirtualTime()
+  /** When each pending {@link sleep} ends. */
+  readonly #wakes = new Set<{ readonly atMs: number }>()
   #holds = 0
   #limitMs = TIMEOUT_MS
   #isRunning = false
@@ -56,6 +58,23 @@ export class DemandTime {
   pass(ms: number): Promise<void> {
     this.#extend(ms)
     return this.during(new Promise((resolve) => this.after(ms, resolve)))
+  }
+
+  /** Like {@link pass}, for a wait that {@link nextWakeMs} reports. */
+  sleep(ms: number): Promise<void> {
+    const wake = { atMs: this.now + ms }
+    this.#wakes.add(wake)
+    return this.pass(ms).finally(() => this.#wakes.delete(wake))
+  }
+
+  /** When the next {@link sleep} ends, or infinity. */
+  get nextWakeMs(): number {
+    return this.#wakes.values().reduce((min, { atMs }) => Math.min(min, atMs), Number.POSITIVE_INFINITY)
+  }
+
+  /** Moves the clock without running anything. The actions in between run late. */
+  jump(ms: number): void {
+    this.#time.now += ms
   }
 
   #extend(ms: number): void {

@@ -1,5 +1,6 @@
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import type { StateMachine } from '../../consensus/execution/machine.ts'
+import { requestsOf } from '../../consensus/node/base/requests.ts'
 import { MAX_FOLLOWERS } from '../../consensus/node/followers/follower-feed.ts'
 import type { ReplicaOptions } from '../../consensus/node/options.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -12,6 +13,7 @@ import { MemoryNetwork } from '../memory/memory-network.ts'
 import { DemandTime } from './demand-time.ts'
 import { Host } from './host.ts'
 import { START_MS } from './process-clock.ts'
+import { skipTime } from './skip.ts'
 
 /** The options of `Replica.open` that concern neither addresses nor files. */
 const SHARED = [
@@ -46,6 +48,8 @@ export interface TestClusterOptions<Machine extends StateMachine = StateMachine>
    * square table in ms, as for `epaxos plan`. A follower prefers the nearest member. By default, all are on one LAN.
    */
   readonly roundTripMs?: RoundTrips | undefined
+  /** If false, the default, `advance`, `skip` and `close` reject with `command_failed` once a timer has failed. */
+  readonly allowFailedTimers?: boolean | undefined
 }
 
 type RoundTrips = readonly (readonly number[])[]
@@ -94,6 +98,13 @@ export interface TestCluster<Machine extends StateMachine = StateMachine> {
   /** Lets `ms` of virtual time pass. */
   advance(ms: number): Promise<void>
   /**
+   * Like {@link advance}, but jumps over the time in which no timer, expiry or {@link sleep} is due, so it suits days.
+   * A jump is a pause of all processes: clients lose their locks, watches may get `compacted`, and calls may time out.
+   */
+  skip(ms: number): Promise<void>
+  /** Resolves after `ms` of virtual time, for a test's own tasks. It runs beside the other methods. */
+  sleep(ms: number): Promise<void>
+  /**
    * Crashes all replicas. Without the option `onFailure`, rejects with the first error that has stopped a replica, such
    * as an exception from `apply`. It may be called more than once.
    */
@@ -109,7 +120,7 @@ export interface TestCluster<Machine extends StateMachine = StateMachine> {
 export async function testCluster<Machine extends StateMachine>(
   options: TestClusterOptions<Machine>,
 ): Promise<TestCluster<Machine>> {
-  const names = ['machine', 'replicas', 'followers', 'seed', 'roundTripMs', ...SHARED]
+  const names = ['machine', 'replicas', 'followers', 'seed', 'roundTripMs', 'allowFailedTimers', ...SHARED]
   assertNames('testCluster', options, names, ErrorCode.configuration)
   const { machine, replicas = 3, followers = 0, seed = 1, roundTripMs, ...shared } = options
   assertInteger('replicas', replicas, 1, MAX_REPLICAS)
@@ -118,6 +129,8 @@ export async function testCluster<Machine extends StateMachine>(
   const delays = oneWayDelays(roundTripMs, replicas + followers)
   if (shared.onFailure !== undefined && typeof shared.onFailure !== 'function')
     throw invalid(`onFailure: must be a function, got ${typeof shared.onFailure}`)
+  if (![true, false, undefined].includes(shared.allowFailedTimers))
+    throw invalid(`allowFailedTimers: must be a boolean, got ${typeof shared.allowFailedTimers}`)
   const nextMachine = machinesOf(machine)
   // The first engine of a process takes real time to compile, during which virtual time must not pass.
   await loadEngine({ replicas })
@@ -126,7 +139,7 @@ export async function testCluster<Machine extends StateMachine>(
   return cluster
 }
 
-type SharedOptions = Pick<ReplicaOptions, (typeof SHARED)[number]>
+type SharedOptions = Pick<TestClusterOptions, (typeof SHARED)[number] | 'allowFailedTimers'>
 type Release<Machine extends StateMachine> = ReturnType<typeof machinesOf<Machine>>
 
 const POLL_MS = 10
@@ -147,6 +160,7 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   #last: Promise<unknown> = Promise.resolve()
   #closing: Promise<void> | null = null
   readonly #failures: Error[] = []
+  #failedTimer: Error | null = null
 
   constructor(replicas: number, delays: number[][], random: Random, options: SharedOptions, release: Release<Machine>) {
     const time = this.#time
@@ -240,9 +254,28 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
 
   advance(ms: number): Promise<void> {
     return this.#inTurn(async () => {
-      if (!Number.isFinite(ms) || ms < 0) throw invalid(`ms: must be a finite number of 0 or more, got ${shown(ms)}`)
-      await this.#time.pass(ms)
+      await this.#time.pass(checkedMs(ms))
+      if (this.#failedTimer !== null) throw this.#failedTimer
     })
+  }
+
+  skip(ms: number): Promise<void> {
+    const machines = () => {
+      const running = this.replicas.filter((_, id) => this.#host(id).isRunning)
+      // A member that is cut off keeps the timers that the others have fired.
+      const ready = running.filter(({ notReady }) => notReady === null)
+      return (ready.length > 0 ? ready : running).map((replica) => requestsOf(replica).machine)
+    }
+    return this.#inTurn(async () => {
+      await skipTime(this.#time, checkedMs(ms), machines)
+      if (this.#failedTimer !== null) throw this.#failedTimer
+      if (this.#whyNotReady() !== null) await this.#untilReady()
+    })
+  }
+
+  async sleep(ms: number): Promise<void> {
+    if (this.#closing !== null) throw closed()
+    await this.#time.sleep(checkedMs(ms))
   }
 
   close(): Promise<void> {
@@ -250,6 +283,7 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
       await Promise.all(this.#hosts.map((host) => host.crash()))
       const failure = this.#failures.find((error) => (error as EpaxosError).code !== ErrorCode.removed)
       if (failure !== undefined) throw failure
+      if (this.#failedTimer !== null) throw this.#failedTimer
     })
     return this.#closing
   }
@@ -260,7 +294,7 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
 
   /** Runs an operation after the earlier ones, and lets time pass until it ends. */
   #inTurn(operation: () => Promise<void>): Promise<void> {
-    if (this.#closing !== null) return Promise.reject(new EpaxosError(ErrorCode.closed, 'the test cluster is closed'))
+    if (this.#closing !== null) return Promise.reject(closed())
     const done = this.#last.then(operation)
     this.#last = done.catch(() => {})
     return this.#time.during(done)
@@ -272,11 +306,20 @@ class Cluster<Machine extends StateMachine> implements TestCluster<Machine> {
   }
 
   async #start(id: number): Promise<void> {
-    const options = { ...this.#options, machine: (this.#releases[id] as Release<Machine>)() }
+    const { allowFailedTimers, ...shared } = this.#options
+    const options = { ...shared, machine: (this.#releases[id] as Release<Machine>)() }
     const { onFailure = (error: Error) => void this.#failures.push(error) } = options
     const peers = Array.from({ length: this.#members }, (_, at) => `127.0.0.1:${7101 + at}`)
-    if (id < this.#members)
-      return await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })
+    if (id < this.#members) {
+      await this.#host(id).start({ ...options, id, peers, data: `memory-${id}`, onFailure })
+      const timers = requestsOf(this.replica(id)).machine.keyspace?.timers
+      if (timers === undefined || allowFailedTimers) return
+      timers.onFailed = ({ timer, error, stack = error }) => {
+        const message = `the timer ${JSON.stringify(timer)} has failed (allowFailedTimers permits that): ${stack}`
+        this.#failedTimer ??= new EpaxosError(ErrorCode.commandFailed, message)
+      }
+      return
+    }
     const urls = peers.map((peer) => `ws://${peer}/client`)
     const delayTo = (url: string) => this.#delays[id]?.[urls.indexOf(url)] as number
     const follow = urls.toSorted((one, other) => delayTo(one) - delayTo(other))
@@ -338,6 +381,15 @@ function oneWayDelays(roundTripMs: RoundTrips | undefined, hosts: number): numbe
 function assertInteger(name: string, value: number, min: number, max: number): void {
   if (!Number.isInteger(value) || value < min || value > max)
     throw invalid(`${name}: must be an integer from ${min} to ${max}, got ${shown(value)}`)
+}
+
+function checkedMs(ms: number): number {
+  if (Number.isFinite(ms) && ms >= 0) return ms
+  throw invalid(`ms: must be a finite number of 0 or more, got ${shown(ms)}`)
+}
+
+function closed(): EpaxosError {
+  return new EpaxosError(ErrorCode.closed, 'the test cluster is closed')
 }
 
 function shown(value: unknown): string {

@@ -43,7 +43,7 @@ export class VirtualTime {
     const { next } = this.#agenda
     if (next === undefined || next.atMs > endMs) return null
     this.#agenda.remove()
-    this.now = next.atMs
+    this.now = Math.max(this.now, next.atMs)
     next.what.action()
     return next.what
   }
