@@ -65,8 +65,9 @@ const newer: JsonCommands = {
   },
   later: {
     keys: (key: string) => [key],
-    update: (tx: Tx, key: string, atMs: number) => tx.schedule(key, atMs, 'count', key),
+    update: (tx: Tx, key: string, atMs: number, command = 'count') => tx.schedule(key, atMs, command, key),
   },
+  stamp: { keys: (key: string) => [key], update: (tx: Tx, key: string) => tx.put(key, epaxos.agreedTime()) },
   count: { keys: (key: string) => [key], update: (tx: Tx, key: string) => tx.put(key, (tx.get(key) ?? 0) + 1) },
 }
 

@@ -4,10 +4,12 @@
  * - The CPU time of an `update` of two keys, beside the same `run` on release 0.6.0.
  * - That of one with two appends and a TTL, beside the same Lua script on this build.
  * - The p99 of other clients' writes while 100,000 timers with one deadline fire, beside that before the deadline.
+ * - The time that they take, beside that on release 0.7.0.
+ * - The lateness of the timers of other tags, if those 100,000 have one tag.
  *
  * CPU times are those of all replicas, in memory, with 100 calls in flight. The cases take turns, so that a busy
  * machine affects them alike. The timers run with journals. `BENCH_PROGRAM` names the `dist/cli/main.js` of a build of
- * 0.6.0, and `CASES` is a regular expression for the titles.
+ * the older release, and `CASES` is a regular expression for the titles.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -174,12 +176,16 @@ async function p99Until({ clients }: Cluster, end: Promise<unknown>): Promise<nu
   )
 }
 
-async function measureTimers(folder: string): Promise<readonly [number, number]> {
-  await using cluster = await startCluster(WORKING_TREE.folder, true, folder)
+/** The p99 of other clients during and before the timers, their duration, and the worst lateness of other tags. */
+type TimerTimes = Readonly<Record<'busyMs' | 'quietMs' | 'firedMs' | 'lateMs', number>>
+
+/** @param tag the start of the name of each timer */
+async function measureTimers(folder: string, build = WORKING_TREE.folder, tag = 'timer'): Promise<TimerTimes> {
+  await using cluster = await startCluster(build, true, folder)
   const [client] = cluster.clients
   const setAll = async (atMs: number) => {
     for (let first = 0; first < TIMERS; first += 1000)
-      await Promise.all(Array.from({ length: 1000 }, (_, i) => client.call('later', `timer${first + i}`, atMs)))
+      await Promise.all(Array.from({ length: 1000 }, (_, i) => client.call('later', `${tag}${first + i}`, atMs)))
   }
   // The first pass warms the replicas up, and shows how long the second one takes.
   const startMs = Date.now()
@@ -187,6 +193,8 @@ async function measureTimers(folder: string): Promise<readonly [number, number]>
   await p99Until(cluster, pause(QUIET_MS / 2))
   const atMs = 2 * Date.now() - startMs + QUIET_MS
   await setAll(atMs)
+  const others = Array.from({ length: sized(60, 3) }, (_, i) => [`{${i}}`, atMs + 100 * Math.floor(i / 3)] as const)
+  await Promise.all(others.map((timer) => client.call('later', ...timer, 'stamp')))
   if (IS_JUDGED && atMs - Date.now() < QUIET_MS) throw new Error('the timers were not set in time')
   await pause(Math.max(atMs - Date.now() - QUIET_MS, 0))
   const quietMs = await p99Until(cluster, pause(Math.max(atMs - Date.now() - 100, 100)))
@@ -194,14 +202,20 @@ async function measureTimers(folder: string): Promise<readonly [number, number]>
     while ((await cluster.usage()).pendingTimers > 0) await pause(250)
   }
   const busyMs = await p99Until(cluster, untilFired())
-  console.log(`${TIMERS} timers fired in ${((Date.now() - atMs) / 1000).toFixed(1)} s`)
-  return [busyMs, quietMs]
+  const firedMs = Date.now() - atMs
+  const lates = await Promise.all(others.map(async ([key, dueMs]) => Number(await client.get(key)) - dueMs))
+  const times = { busyMs, quietMs, firedMs, lateMs: Math.max(...lates) }
+  console.log(`${TIMERS} timers named ${tag}N on ${build}:`, times)
+  return times
 }
 
-function olderBuild(): string {
+let ownTimers: Promise<TimerTimes> | undefined
+const timersOfOwnBuild = () => (ownTimers ??= withFolder(measureTimers))
+
+function olderBuild(release = '0.6.0'): string {
   const program = process.env.BENCH_PROGRAM
   if (program !== undefined) return join(program, '../../..')
-  return IS_JUDGED ? buildOf(RELEASE_COMMITS['0.6.0'] as string).folder : WORKING_TREE.folder
+  return IS_JUDGED ? buildOf(RELEASE_COMMITS[release] as string).folder : WORKING_TREE.folder
 }
 
 /** Each case resolves with what it has measured, and with what that is compared to. */
@@ -214,7 +228,18 @@ const CASES: Readonly<Record<string, readonly [limit: number, measure: () => Pro
     1.25,
     () => compare((one) => calling(one, 'logged'), [WORKING_TREE.folder, scripting]),
   ],
-  'p99 in ms while timers fire; before': [3, () => withFolder(measureTimers)],
+  'p99 in ms while timers fire; before': [3, () => timersOfOwnBuild().then((own) => [own.busyMs, own.quietMs])],
+  'ms until all timers have fired; on 0.7.0': [
+    0.5,
+    async () => [
+      (await timersOfOwnBuild()).firedMs,
+      (await withFolder((folder) => measureTimers(folder, olderBuild('0.7.0')))).firedMs,
+    ],
+  ],
+  'lateness in ms behind the backlog of one tag; the target': [
+    1,
+    async () => [(await withFolder((folder) => measureTimers(folder, WORKING_TREE.folder, '{one}'))).lateMs, 250],
+  ],
 }
 
 const rows = []

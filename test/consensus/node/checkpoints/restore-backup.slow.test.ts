@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { encodeGroup, encodeOpen } from '../../../../src/consensus/execution/groups.ts'
+import type { StateMachine } from '../../../../src/consensus/execution/machine.ts'
 import { prepareGroup } from '../../../../src/consensus/execution/prepare-group.ts'
 import { onlyResult } from '../../../../src/consensus/execution/results.ts'
 import { requestsOf } from '../../../../src/consensus/node/base/requests.ts'
@@ -17,12 +18,14 @@ import { FootprintBuilder } from '../../../../src/core/engine/footprint.ts'
 import { OWN_CLUSTER_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import { type Batch, CommandKind, Mode } from '../../../../src/core/protocol/messages.ts'
 import { RecordType } from '../../../../src/core/protocol/records.ts'
+import { jsonMachine } from '../../../../src/embedded/key-value-store.ts'
 import { Replica } from '../../../../src/embedded/replica.ts'
 import { readResult } from '../../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../src/store/key-value/machine.ts'
 import { runCli, withFolder } from '../../../support/cli.ts'
 import { freePorts } from '../../../support/ports.ts'
+import { rejects } from '../../../support/throws.ts'
 import { until } from '../../../support/until.ts'
 
 const test = suite('restore of a backup')
@@ -305,5 +308,31 @@ test('durability memory takes no backup', async () => {
   await replica.close()
   assert.is(await codeOf(replica.backup()), 'not_ready')
 })
+
+test('the store names the cause if a backup is that of another state machine', () =>
+  withFolder(async (folder) => {
+    const custom = (state: string) => ({
+      footprint() {},
+      apply() {},
+      snapshot: () => [Buffer.from(state)],
+      restore() {},
+    })
+    const versioned = jsonMachine({ a: { keys: () => ['a'], view() {} } }, { version: 1 })
+    const machines = [custom(''), custom('{"sum":1}'), custom('x'.repeat(5000)), custom('\0'.repeat(1024)), versioned]
+    for (const [at, machine] of machines.entries()) {
+      const [peers, file] = [[`127.0.0.1:${await freePorts(1)}`], join(folder, `backup${at}`)]
+      await using replica = await Replica.open<StateMachine>({ id: 0, peers, data: join(folder, `${at}`), machine })
+      await replica.ready()
+      await backUp(replica, file)
+      const restore = restoreBackup({
+        file,
+        data: join(folder, 'new'),
+        id: 0,
+        replicas: 1,
+        machine: new KeyValueMachine(),
+      })
+      await rejects(restore, ['wrong_format', /call restoreBackup with the state machine of the application/], `${at}`)
+    }
+  }))
 
 test.run()
