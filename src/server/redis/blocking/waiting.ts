@@ -115,7 +115,7 @@ export class BlockedClients {
 
   /**
    * Times a waiter out: it is woken with `timeout` once a read confirms that there is no data. Waiters share the read.
-   * A follower has no login for that read. It serves only `XREAD`, which may take effect at its last attempt.
+   * A follower has no login for that read. It serves only `XREAD`, which may take effect at its first attempt.
    */
   end(waiter: BlockedClient): void {
     if (this.#replica.follower === undefined) this.#timedOut.add(waiter)
