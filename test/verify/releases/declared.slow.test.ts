@@ -94,6 +94,8 @@ test('reads whose keys change while they are in flight see every acknowledged wr
   const commands = { add: { keys, run: add }, sum: { keys, read: ([old = 0, now = 0]: number[]) => old + now } }
   const cluster = await testCluster({ machine: jsonMachine(commands) })
   await cluster.deploy(jsonMachine(commands, { version: 1 }))
+  // A member that has just restarted would delay the upgrade until it knows its followers.
+  await cluster.advance(3000)
   let acknowledged = 0
   const endMs = cluster.now + 300
   const write = async (id: number) => {
