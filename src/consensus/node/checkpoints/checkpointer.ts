@@ -30,7 +30,7 @@ const BYTES_PER_EXECUTION_MS = 8 << 10
 const BYTES_PER_INSTANCE = 1 << 10
 
 /**
- * Large values are replayed almost as fast as they are loaded, so the journal may grow by this many times the state.
+ * Large values are cheap to replay for their size, so the journal may grow by this many times the state.
  * The journal counts as large values if it has this many bytes for each command, and for each ms of execution: one
  * command can also carry many small values.
  */
