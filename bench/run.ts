@@ -11,6 +11,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
+import { installExtras } from '../scripts/extras/extras.ts'
 import { hasPackages, installPackages } from '../test/support/npm.ts'
 import { COMPILER, canBuildLoad } from './comparisons/drivers/load.ts'
 import { APPLICATIONS } from './comparisons/drivers/redis.ts'
@@ -21,6 +22,7 @@ import { partFlags } from './harness/part.ts'
 import { HEADLINE, type PartResult, RESULTS, savedResults, versions } from './harness/result.ts'
 import { printResult } from './harness/table.ts'
 import { briefSummary } from './report/brief-summary.ts'
+import { reportPage } from './report/page.ts'
 
 /** A run warns if other programs use more than this share of the machine when it starts. */
 const BUSY_PERCENT = 25
@@ -39,6 +41,7 @@ for (const part of chosen) {
   if (values.report !== undefined && !REPORTED.includes(part)) fail(`--report is not supported by ${part}`)
 }
 if (values.report !== undefined) prepareReport(values.report)
+if (values.report !== undefined || values.save) installExtras()
 
 // All parts measure the build that exists now, even if a commit is made while they run.
 process.env.BENCH_COMMIT = versions().commit
@@ -55,8 +58,6 @@ for (const [i, part] of chosen.entries()) {
   if (!(hasSummary || values.report !== undefined ? collect(line) : run(line))) failed.push(part)
 }
 if (values.report !== undefined) {
-  // The plotting library is slow to load.
-  const { reportPage } = await import('./report/page.ts')
   writeFileSync(values.report, reportPage(results))
   console.error(`\nthe plots are in ${values.report}`)
 }

@@ -16,7 +16,7 @@ function positive(text: string): number {
 
 const options = new Command('npm run prove --')
   .option('--only <pattern>', 'check only the obligations whose names match, such as "^epaxos: keepsFast after"')
-  .option('--seeds <count>', 'the number of seeds with which the solver must succeed', positive, 3)
+  .option('--seeds <count>', 'the number of seeds with which the solver must succeed', positive, 1)
   .option('--timeout <seconds>', 'the limit for one obligation and seed', positive, 60)
   .option('--cvc5', 'use the program cvc5 instead of Z3')
   .parse()

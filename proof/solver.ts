@@ -1,7 +1,7 @@
 /** The solvers: Z3 from the package `z3-solver`, which is WebAssembly, and the program `cvc5`. */
 import { spawnSync } from 'node:child_process'
-import { createRequire } from 'node:module'
 import type { Z3_context, Z3_solver, Z3Core } from 'z3-solver'
+import { extra } from '../scripts/extras/extras.ts'
 
 export interface Outcome {
   /** `unsat`, `sat`, or anything else: `unknown`, or the text of an error. Only `unsat` proves something. */
@@ -19,7 +19,7 @@ export interface Solver {
 
 /** @param timeoutSeconds for each problem */
 export async function openZ3(timeoutSeconds: number): Promise<Solver> {
-  const { init, killThreads }: typeof import('z3-solver') = createRequire(import.meta.url)('z3-solver')
+  const { init, killThreads } = extra('z3-solver')
   // A thread that ends while the solver is closed makes Emscripten print a warning that means nothing.
   const printErr = (line: string) => line.includes('from terminated worker') || console.error(line)
   const { Z3, em } = await init({ printErr })

@@ -94,7 +94,8 @@ async function buildCode(folder) {
 }
 
 async function buildDeclarations(folder) {
-  await run('node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--outDir', folder)
+  // `npm run check` checks these types, which takes most of the compiler's time.
+  await run('node_modules/typescript/bin/tsc', '-p', 'tsconfig.build.json', '--noCheck', '--outDir', folder)
   dropHiddenTypes(folder)
   // The import is a compiled module in workerd, where it is needed.
   const declaration = 'declare const compiled: WebAssembly.Module\nexport default compiled\n'

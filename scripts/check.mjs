@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { installExtras } from './extras/extras.ts'
 import { findFlatc, NO_FLATC } from './flatc.mjs'
 import { NPM } from './npm.mjs'
 
@@ -15,8 +16,16 @@ if (outdated.length > 0) {
   process.exit(1)
 }
 
+// The types and the package are checked with them.
+installExtras()
+
 const checks = [
   { name: 'types', command: process.execPath, args: [join(modules, 'typescript/bin/tsc'), '--noEmit'] },
+  {
+    name: 'types of the package',
+    command: process.execPath,
+    args: [join(modules, 'typescript/bin/tsc'), '-p', 'tsconfig.build.json', '--noEmit'],
+  },
   {
     name: 'lint and format',
     command: process.execPath,

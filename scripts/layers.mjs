@@ -67,7 +67,7 @@ const LAYERS = {
   'consensus/tls': [[], [...NODE, '@peculiar/x509', 'reflect-metadata']],
   'consensus/transport': [
     ['core/protocol', ...CODECS, ...consensus('system', 'tls')],
-    [...NODE, 'ws', 'uWebSockets.js'],
+    [...NODE, 'ws'],
   ],
   'consensus/storage': [
     [...CORE, ...CODECS, 'consensus/system'],

@@ -6,23 +6,22 @@
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join, resolve } from 'node:path'
-import { fileURLToPath } from 'node:url'
+import { join, resolve } from 'node:path'
+import { extraProgram } from './extras/extras.ts'
 import { NPM } from './npm.mjs'
 
-const modules = join(dirname(fileURLToPath(import.meta.url)), '../node_modules')
-const folder = resolve(process.argv[2] ?? join(modules, '..'))
+const folder = resolve(process.argv[2] ?? join(import.meta.dirname, '..'))
 const place = mkdtempSync(join(tmpdir(), 'epaxos-package-'))
 try {
   run(...NPM, 'pack', '--silent', '--pack-destination', place)
   const [name] = readdirSync(place)
   const tarball = join(place, name)
-  run(process.execPath, join(modules, 'publint/src/cli.js'), 'run', tarball, '--strict')
+  run(process.execPath, extraProgram('publint/src/cli.js'), 'run', tarball, '--strict')
   // CommonJS modules load this package with `import()`.
   const rules = ['--ignore-rules', 'cjs-resolves-to-esm']
   // What an import of WebAssembly yields depends on the runtime, so the package declares no type for it.
   rules.push('--exclude-entrypoints', 'engine.wasm', 'engine-vectors.json')
-  run(process.execPath, join(modules, '@arethetypeswrong/cli/dist/index.js'), tarball, '--format', 'ascii', ...rules)
+  run(process.execPath, extraProgram('@arethetypeswrong/cli/dist/index.js'), tarball, '--format', 'ascii', ...rules)
   run('tar', '-xzf', tarball, '-C', place)
   const readme = join(place, 'package/README.md')
   const links = existsSync(readme) ? readFileSync(readme, 'utf8').matchAll(/\]\((?!https?:)([^)#\s]+)/g) : []

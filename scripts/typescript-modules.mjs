@@ -1,5 +1,5 @@
 /** Bundles each TypeScript program into one module, cached in build/typescript; see typescript.mjs. */
-import { createHash } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, extname, join, relative, sep } from 'node:path'
 import { fileURLToPath, pathToFileURL } from 'node:url'
@@ -116,10 +116,10 @@ function sourcesOf(entryPoint, { inputs }) {
   return found
 }
 
-/** Another process may be writing or reading the same file. */
+/** Another process may be writing or reading the same file, even with the same pid in another namespace. */
 function keep(kept, text) {
   mkdirSync(folder, { recursive: true })
-  const own = `${kept}.${process.pid}`
+  const own = `${kept}.${randomUUID()}`
   writeFileSync(own, text)
   renameSync(own, kept)
 }

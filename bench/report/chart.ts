@@ -1,4 +1,5 @@
-import { type EChartsOption, format, init, type LineSeriesOption } from 'echarts'
+import type { EChartsOption, LineSeriesOption } from 'echarts'
+import { extra } from '../../scripts/extras/extras.ts'
 
 /** A line chart. */
 export interface Chart {
@@ -74,6 +75,7 @@ function axisOf({ label, log, names }: Axis) {
 
 /** Renders a drawing with its own white background, so that it is legible on any page. */
 export function svgOf(title: string, width: number, height: number, option: EChartsOption): string {
+  const { format, init } = extra('echarts')
   const chart = init(null, null, { renderer: 'svg', ssr: true, width, height })
   chart.setOption({ animation: false, backgroundColor: '#fff', color: COLOURS, ...option })
   const svg = chart.renderToSVGString()

@@ -1,11 +1,11 @@
-import { format } from 'echarts'
+import { extra } from '../../scripts/extras/extras.ts'
 import type { PartResult, Row } from '../harness/result.ts'
 import { cellText, words } from '../harness/table.ts'
 import { drawChart } from './chart.ts'
 import { rowOf, summaryOf } from './comparisons.ts'
 import { inOrder, sectionOf } from './sections.ts'
 
-const escaped = format.encodeHTML
+const escaped = (text: string) => extra('echarts').format.encodeHTML(text)
 
 const STYLE = `:root{--ink:#1d2430;--faint:#64708a;--rule:#dfe4ec;--ground:#fff}
 @media(prefers-color-scheme:dark){:root{--ink:#e4e9f2;--faint:#98a4ba;--rule:#2f3848;--ground:#12161e}}

@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs'
-import { build } from 'hdr-histogram-js'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { extra } from '../../scripts/extras/extras.ts'
 import { CommandMaker, Lane, Latencies, zipfian } from '../../src/cli/bench/load.ts'
 import type { BenchResult } from '../../src/cli/bench/run.ts'
 import type { Connection } from '../../src/client/connection.ts'
@@ -153,7 +153,7 @@ test('Zipf: the keys are drawn as often as they should be, by all lanes alike', 
 
 test('quantiles are those of HdrHistogram, for latencies that lie far apart', () => {
   const latencies = new Latencies()
-  const histogram = build({ highestTrackableValue: 1e9, numberOfSignificantValueDigits: 3 })
+  const histogram = extra('hdr-histogram-js').build({ highestTrackableValue: 1e9, numberOfSignificantValueDigits: 3 })
   const random = new Random(freshSeed())
   for (let i = 0; i < 100_000; i++) {
     const micros = Math.ceil(100 * (1 - random.next()) ** -1.5)

@@ -1,5 +1,6 @@
-import { type Browser, chromium, type Locator, type Page } from 'playwright-core'
+import type { Browser, Locator, Page } from 'playwright-core'
 import type { Test } from 'uvu'
+import { extra } from '../../scripts/extras/extras.ts'
 import { chromiumPath } from './requirements.ts'
 import { HANG_MS } from './until.ts'
 
@@ -29,7 +30,7 @@ export function sharingBrowser(test: Test): typeof withPage {
 function launch(): Promise<Browser> {
   const executablePath = chromiumPath()
   if (executablePath === null) throw new Error('Chromium not found: put chromium on PATH, or set CHROMIUM to its path')
-  return chromium.launch({ executablePath, args: ['--disable-gpu'], timeout: HANG_MS })
+  return extra('playwright-core').chromium.launch({ executablePath, args: ['--disable-gpu'], timeout: HANG_MS })
 }
 
 async function withPageOf<T>(browser: Browser, use: (page: Page) => Promise<T>): Promise<T> {

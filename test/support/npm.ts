@@ -2,12 +2,14 @@
 import { spawnSync } from 'node:child_process'
 import { statSync } from 'node:fs'
 import { join } from 'node:path'
+import { NPM } from '../../scripts/npm.mjs'
 
 const ROOT = join(import.meta.dirname, '../..')
 
 export const PACKAGE_DIRECTORIES = [
   'examples/bullmq',
   'examples/fastify',
+  'scripts/extras',
   'scripts/reference',
   'test/system/runtimes',
   'test/server/redis/applications',
@@ -31,11 +33,11 @@ export function hasPackages(directory: PackageDirectory): boolean {
  */
 export function installPackages(directory: PackageDirectory): void {
   if (hasPackages(directory)) return
-  console.log(`installing the packages of ${directory}`)
-  const args = ['ci', '--ignore-scripts', '--no-audit', '--no-fund']
-  const { status, stderr, error } = spawnSync('npm', args, { cwd: join(ROOT, directory), encoding: 'utf8' })
+  console.error(`installing the packages of ${directory}`)
+  const [npm, ...args] = [...NPM, 'ci', '--ignore-scripts', '--no-audit', '--no-fund']
+  const { status, stderr, error } = spawnSync(npm as string, args, { cwd: join(ROOT, directory), encoding: 'utf8' })
   if (status === 0) return
   const failure = `failed to install the packages of ${directory}`
   if (!/ENOTFOUND|ECONNREFUSED|EAI_AGAIN|ETIMEDOUT/.test(stderr)) throw new Error(`${failure}: ${error ?? stderr}`)
-  console.log(`${failure}: the npm registry is unreachable`)
+  console.error(`${failure}: the npm registry is unreachable`)
 }

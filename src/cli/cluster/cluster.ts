@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
+import type { Status } from '../../consensus/node/base/requests.ts'
 import { makeDirectory } from '../../consensus/storage/files.ts'
 import { descriptorLimit, MIN_DESCRIPTORS } from '../../consensus/system/limits.ts'
 import { availableMemory } from '../../consensus/system/memory.ts'
@@ -11,7 +12,7 @@ import { STANDARD_INPUT } from '../../consensus/tls/read-input.ts'
 import { CommandError } from '../../core/base/errors.ts'
 import { ReplicaExit } from '../../server/outcomes.ts'
 import { checkDataPath } from '../base/data-directory.ts'
-import { ask, caFor, type Target } from '../base/http.ts'
+import { ask, caFor, jsonOf, type Target } from '../base/http.ts'
 import { Exit } from '../base/output.ts'
 import { whyTaken } from '../base/ports.ts'
 import {
@@ -76,9 +77,13 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
     (id, why) => printLine(`${members[id]?.name} is not ready: ${why}`),
     (id) => out.has(id),
   )
-  const announcedReady = ready.then(() => {
+  const announcedReady = ready.then(async () => {
     wasReady = true
     const urls = members.flatMap(({ id, url }) => (out.has(id) ? [] : [url]))
+    const targets = members
+      .slice(0, replicas)
+      .map(({ url }) => ({ url, ...ca, ...defined({ secret }), timeoutMs: 1000 }))
+    for (const stack of new Set(await Promise.all(targets.map(stackOf)))) if (stack !== null) printLine(stack)
     if (urls.length > 0) printLine(`ready: ${urls.join(' ')}`)
   })
   announcedReady.catch(() => {})
@@ -89,6 +94,14 @@ export async function runCluster(given: ParsedInput<typeof cluster.flags>): Prom
   if (!isClean) printLine('some replicas did not stop in time and were killed')
   if (wasStopped) return isClean ? worstAtStop : Exit.failed
   return worst
+}
+
+/** Asks a replica, since no flag tells which journal a directory has, or which server loads. Null on failure. */
+async function stackOf(target: Target): Promise<string | null> {
+  const response = await ask(target, 'GET', '/status').catch(() => null)
+  if (response?.status !== 200) return null
+  const { journal, server } = jsonOf(target, response) as Status
+  return `journal ${journal ?? 'none'}, peer server ${server}`
 }
 
 /** Returns the path of the follower secret of a local cluster, which is created at its first start. */

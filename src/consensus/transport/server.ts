@@ -1,7 +1,7 @@
-import type * as UWebSockets from 'uWebSockets.js'
 import { isMainThread } from 'node:worker_threads'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { LinkServer, LinkServerHandlers, LinkServerOptions } from './link-server.ts'
+import type { UWebSockets } from './uws-types.ts'
 
 /** The server of the peer port: uWebSockets.js, or `node:http` with `ws`, which runs wherever Node runs. */
 export type ServerKind = 'uws' | 'node'
@@ -43,7 +43,7 @@ async function uwsServer(uws: unknown): Promise<ChosenServer> {
     reason: '',
     open: (options, handlers) => {
       if (options.tls !== null) throw new EpaxosError(ErrorCode.configuration, NO_CERTIFICATES)
-      return new UwsServer(uws as typeof UWebSockets, options, handlers)
+      return new UwsServer(uws as UWebSockets, options, handlers)
     },
   }
 }
@@ -77,8 +77,10 @@ function importUnbundled(name: string): Promise<{ default: unknown }> {
   return import(/* webpackIgnore: true */ /* @vite-ignore */ name)
 }
 
-const INSTALL =
-  'to use it, run `npm install uNetworking/uWebSockets.js#v20.69.0`, with --global if epaxos is installed that way'
+/** The maker's release 20.69.0, as npm names it. A tag could be moved, but not a commit. */
+export const UWS_RELEASE = 'github:uNetworking/uWebSockets.js#dddd8ffd1b2c28a66022160923ca92f064cdacb4'
+
+const INSTALL = `run \`npm run uws\` in a clone, or else \`npm install [--global] --allow-git=root ${UWS_RELEASE}\``
 
 function whyNotLoaded({ code, message }: NodeJS.ErrnoException): string {
   if (code === 'ERR_MODULE_NOT_FOUND') return `uWebSockets.js, which is optional, is not installed: ${INSTALL}`

@@ -1,17 +1,17 @@
-import type * as UWebSockets from 'uWebSockets.js'
-import type {
-  HttpRequest,
-  HttpResponse,
-  TemplatedApp,
-  us_listen_socket,
-  us_socket_context_t,
-  WebSocket,
-} from 'uWebSockets.js'
 import { descriptorsAreOut, descriptorsForUnauthenticated } from '../system/limits.ts'
 import type { AcceptedSocket, LinkServer, LinkServerHandlers, LinkServerOptions, SocketEvents } from './link-server.ts'
 import { type Address, cannotListen } from './links.ts'
 import { NodeServer } from './node-server.ts'
 import { UnauthenticatedConnections } from './unauthenticated.ts'
+import type {
+  App,
+  HttpRequest,
+  HttpResponse,
+  ListenSocket,
+  SocketContext,
+  UWebSockets,
+  WebSocket,
+} from './uws-types.ts'
 
 /** By default the port is shared with any other process that binds it, and connections would be split between them. */
 const EXCLUSIVE = 1
@@ -35,11 +35,8 @@ const DESCRIPTOR_CHECK_MS = 500
  */
 const FIN_REASON = 'Received TCP FIN before WebSocket close frame'
 
-/** The real `listen`; the declarations lack this form. */
-type Listen = (host: string, port: number, options: number, done: (socket: us_listen_socket | false) => void) => void
-
 interface Listening {
-  readonly socket: us_listen_socket
+  readonly socket: ListenSocket
   readonly address: Address
 }
 
@@ -67,7 +64,7 @@ class UwsLink implements AcceptedSocket {
 
   /**
    * If the server cannot accept the bytes, it closes the link by itself. Without `closeOnBackpressureLimit`,
-   * uwebsockets 3.0.6 would drop the message and deliver later ones.
+   * the library would drop the message and deliver later ones.
    */
   send(message: string | Uint8Array): void {
     this.socket?.send(message, typeof message !== 'string')
@@ -103,7 +100,7 @@ class UwsLink implements AcceptedSocket {
   }
 }
 
-/** uwebsockets 3.0.6 retains the callbacks of a closed app forever, so they must no longer reference the replica. */
+/** The library retains the callbacks of a closed app forever, so they must no longer reference the replica. */
 const NO_HANDLERS: LinkServerHandlers = { opened: () => ({ message() {}, closed() {} }), dropped() {} }
 
 /**
@@ -113,10 +110,10 @@ const NO_HANDLERS: LinkServerHandlers = { opened: () => ({ message() {}, closed(
  * process runs out of descriptors, because the library would spin on connections that it cannot accept.
  */
 export class UwsServer implements LinkServer {
-  readonly #uws: typeof UWebSockets
+  readonly #uws: UWebSockets
   readonly #options: LinkServerOptions
   #handlers: LinkServerHandlers
-  readonly #app: TemplatedApp
+  readonly #app: App
   readonly #unauthenticated: UnauthenticatedConnections<UwsLink>
   readonly #maxAwaitingRequest = descriptorsForUnauthenticated(MAX_AWAITING_REQUEST)
   #awaitingRequest = 0
@@ -128,7 +125,7 @@ export class UwsServer implements LinkServer {
   /** The number of rejected and reported requests whose connections have not closed yet. */
   #rejected = 0
 
-  constructor(uws: typeof UWebSockets, options: LinkServerOptions, handlers: LinkServerHandlers) {
+  constructor(uws: UWebSockets, options: LinkServerOptions, handlers: LinkServerHandlers) {
     this.#uws = uws
     this.#options = options
     this.#handlers = handlers
@@ -142,11 +139,11 @@ export class UwsServer implements LinkServer {
       },
     })
     this.#app = uws.App()
-    this.#app.filter((response, change) => this.#onConnection(response, Number(change)))
+    this.#app.filter((response, change) => this.#onConnection(response, change))
     this.#app.ws<Carrier>(options.path, {
       maxPayloadLength: options.maxMessageBytes,
       maxBackpressure: options.maxUnsentBytes,
-      closeOnBackpressureLimit: 1,
+      closeOnBackpressureLimit: true,
       idleTimeout: options.silentMs / 1000,
       sendPingsAutomatically: options.pings,
       upgrade: (response, request, context) => this.#onUpgrade(response, request, context),
@@ -162,7 +159,7 @@ export class UwsServer implements LinkServer {
 
   listen(address: Address): Promise<void> {
     return new Promise((resolve, reject) => {
-      const done = (socket: us_listen_socket | false) => {
+      const done = (socket: ListenSocket | false) => {
         if (socket) {
           this.#listening = { socket, address }
           this.#descriptorCheck = setInterval(() => this.#checkDescriptors(), DESCRIPTOR_CHECK_MS).unref()
@@ -171,8 +168,7 @@ export class UwsServer implements LinkServer {
         this.close()
         reject(cannotListen(address))
       }
-      const app = this.#app
-      ;(app.listen as unknown as Listen).call(app, address.host, address.port, EXCLUSIVE, done)
+      this.#app.listen(address.host, address.port, EXCLUSIVE, done)
     })
   }
 
@@ -237,7 +233,7 @@ export class UwsServer implements LinkServer {
     response.writeStatus(status).end('', true)
   }
 
-  #onUpgrade(response: HttpResponse, request: HttpRequest, context: us_socket_context_t): void {
+  #onUpgrade(response: HttpResponse, request: HttpRequest, context: SocketContext): void {
     // No replica sends an Origin; a browser always does, and a page must not reach a peer port through it.
     if (request.getHeader('origin') !== '')
       return this.#reject(response, '403 Forbidden', 'peer connection from a browser (it has an Origin header)')

@@ -65,7 +65,7 @@ test('names each replica, then reports that all are ready; a write at one is rea
     const { cli, urls, pids, firstPort } = await start(folder)
     assert.is(pids.length, 3)
     for (const pid of pids) assert.ok(isRunning(pid))
-    assert.is(cli.stdout.trimEnd().split('\n').length, 5, cli.stdout)
+    assert.is(cli.stdout.trimEnd().split('\n').length, 6, cli.stdout)
     assert.is(cli.stdout.match(/^ready/gm)?.length, 1)
     const [a, b, c] = urls as [string, string, string]
     await expect(epaxos(a, 'put', 'key with / and ünicode', '1 value'), 0)

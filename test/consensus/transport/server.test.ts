@@ -26,8 +26,8 @@ test('without uWebSockets.js, which is optional, the server is node, and reports
 
 test('uws that is asked for and is not installed names the documented command that installs it', async () => {
   const page = readFileSync(new URL('../../../docs/deploy.md', import.meta.url), 'utf8')
-  const [, release] = /^npm install --global (\S*uWebSockets\S*)$/m.exec(page) ?? []
-  await rejects(chooseServer('uws', notInstalled), ['unsupported_platform', new RegExp(`npm install ${release}`)])
+  const [, rest] = /^npm install (\S+ \S*uWebSockets\S*)$/m.exec(page) ?? []
+  await rejects(chooseServer('uws', notInstalled), ['unsupported_platform', new RegExp(`npm run uws.*${rest}`)])
 })
 
 test('uws that is asked for and does not load is a clear error', async () => {

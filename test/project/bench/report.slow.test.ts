@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { findHalfLoad } from '../../../bench/cluster/open-loop.ts'
 import { edgesOf } from '../../../bench/components/engine-work.ts'
-import { median, type PartResult, type Row } from '../../../bench/harness/result.ts'
+import { median, type PartResult, type Row, savedResults } from '../../../bench/harness/result.ts'
 import { tableLines, words } from '../../../bench/harness/table.ts'
 import { longestGap } from '../../../bench/regions/loads.ts'
 import { briefSummary } from '../../../bench/report/brief-summary.ts'
@@ -163,6 +163,10 @@ test('the median is the middle one, and the edges are those to the last instance
     ),
     3 * 2 + 3 * 3,
   )
+})
+
+test('the report of the published results begins with a summary', () => {
+  assert.is(/<section id="(\w+)">/.exec(reportPage(savedResults()))?.[1], 'summary')
 })
 
 test.run()

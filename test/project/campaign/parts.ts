@@ -67,7 +67,11 @@ export const PARTS: readonly Part[] = [
   {
     name: 'time-limits',
     summary: 'limits on elapsed and CPU time, one file at a time; it needs an idle machine',
-    steps: [tests([...ALL_TIERS, '--containing', 'import .*/time-limits', '--jobs', '1'], { EPAXOS_TIME_LIMITS: '1' })],
+    steps: [
+      tests([...ALL_TIERS, '--containing', 'import .*/time-limits', '--jobs', '1', '--alone'], {
+        EPAXOS_TIME_LIMITS: '1',
+      }),
+    ],
   },
   {
     name: 'mutants',
@@ -79,9 +83,10 @@ export const PARTS: readonly Part[] = [
   },
   {
     name: 'proof',
-    summary: 'the proofs of the models with cvc5, and through the translator of mypyvy if MYPYVY names a checkout',
+    summary: 'the proofs with three seeds of Z3, with cvc5, and through mypyvy if MYPYVY names a checkout',
     steps: [
-      { program: 'proof/main.ts', args: ['--cvc5', '--seeds', '1'] },
+      { program: 'proof/main.ts', args: ['--seeds', '3'] },
+      { program: 'proof/main.ts', args: ['--cvc5'] },
       tests(['--tiers', 'campaign', 'test/verify/proof/quorums']),
       { program: 'test/verify/proof/mypyvy/main.ts', args: [] },
     ],
@@ -94,8 +99,8 @@ export const PARTS: readonly Part[] = [
       { program: 'test/system/chaos/main.ts', args: ['--minutes', '2'] },
       { program: 'test/system/chaos/main.ts', args: ['--minutes', '1', '--members'] },
       {
-        // The copy of uWebSockets.js has no binary for Node 26. The step fails if it does not load.
-        launcher: ['.ci/on-node', '24-uws', 'node'],
+        // The step fails if uWebSockets.js does not load.
+        launcher: ['.ci/with-uws', 'node'],
         program: 'test/system/chaos/main.ts',
         args: ['--minutes', '2', '--server', 'uws', '--journal', 'lmdb'],
       },

@@ -1,4 +1,4 @@
-import { rmSync } from 'node:fs'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type BuildOptions, build } from 'esbuild'
 import { suite } from 'uvu'
@@ -49,7 +49,9 @@ test('with lmdb external, a bundle runs a durable replica, whether or not uWebSo
   withInstalled(FILES, async (project) => {
     await bundle(project, { outfile: 'bundle.cjs', external: ['lmdb'] })
     assert.is(await run(project, 'bundle.cjs', 'first'), 'works')
-    addPackage(project, 'uWebSockets.js')
+    // Like the real package on a platform without a binary. A bundler that followed the import would fail.
+    mkdirSync(join(project, 'node_modules/uWebSockets.js'))
+    writeFileSync(join(project, 'node_modules/uWebSockets.js/index.js'), "require('./uws.node')")
     const asModule = { format: 'esm', banner: { js: REQUIRE }, minify: true } as const
     await bundle(project, { outfile: 'bundle.mjs', external: ['lmdb'], ...asModule })
     assert.is(await run(project, 'bundle.mjs', 'second'), 'works')

@@ -6,6 +6,7 @@ import { text } from 'node:stream/consumers'
 import { fileURLToPath, pathToFileURL } from 'node:url'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { extraProgram } from '../../../scripts/extras/extras.ts'
 import { LISTEN_MS } from '../../../src/consensus/node/identity/bootstrap-guard.ts'
 import { Cli, withFolder } from '../../support/cli.ts'
 import { freePorts, reservePortRange } from '../../support/ports.ts'
@@ -156,7 +157,7 @@ test('its tarball works as a command and as a library, with types', () =>
     await run(folder, process.execPath, join(root, 'node_modules/typescript/bin/tsc'), '-p', '.')
     const ways = [[], ['--module', 'commonjs', '--moduleResolution', 'node']]
     for (const options of some('ways to use the types', ways, 1)) {
-      await run(folder, process.execPath, join(root, 'node_modules/typescript-5.6/bin/tsc'), '-p', '.', ...options)
+      await run(folder, process.execPath, extraProgram('typescript-5.6/bin/tsc'), '-p', '.', ...options)
     }
   }))
 

@@ -3,7 +3,7 @@ const ALLOWED = [
   {
     requirement: 'uWebSockets.js',
     applies: process.env.EPAXOS_ONLY_UWS !== '1',
-    reason: 'its copy on npm has no binary for Node 26; the gate runs these tests on Node 24',
+    reason: 'it is optional, and `npm run uws` installs it; the gate runs these tests on Node 24',
   },
   {
     requirement: 'Linux',

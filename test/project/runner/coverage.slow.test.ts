@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { extraProgram } from '../../../scripts/extras/extras.ts'
 import { withFolder } from '../../support/cli.ts'
 
 const test = suite('coverage')
@@ -14,7 +15,7 @@ interface FileCoverage {
 
 test('a function that no test calls is reported, although a bundle would omit it', () =>
   withFolder(async (folder) => {
-    const c8 = ['node_modules/c8/bin/c8.js', '--reporter', 'json', '--reports-dir', folder]
+    const c8 = [extraProgram('c8/bin/c8.js'), '--reporter', 'json', '--reports-dir', folder]
     const tests = [process.execPath, ...process.execArgv, 'test/run.ts', 'core/codec/frame.test']
     execFileSync(process.execPath, [...c8, ...tests])
     const files: Record<string, FileCoverage> = JSON.parse(readFileSync(join(folder, 'coverage-final.json'), 'utf8'))

@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import * as assert from 'uvu/assert'
-import { parse, parseAllDocuments } from 'yaml'
+import { extra } from '../../../scripts/extras/extras.ts'
 import { STOP_GRACE_MS } from '../../../src/cli/base/stop.ts'
 import { VERSION } from '../../../src/consensus/base/version.ts'
 import { cannotListen } from '../../../src/consensus/transport/links.ts'
@@ -15,6 +15,8 @@ import { suite } from '../../support/suite.ts'
 import { rejects, throws } from '../../support/throws.ts'
 import { commandsOfUnit, settingsOf } from './command-lines.ts'
 import { at, pathOf, queries, textOf, variablesOf, type Yaml } from './files.ts'
+
+const { parse, parseAllDocuments } = extra('yaml')
 
 const test = suite('the files of deploy/')
 

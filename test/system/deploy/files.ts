@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { parseAllDocuments } from 'yaml'
+import { extra } from '../../../scripts/extras/extras.ts'
+
+const { parseAllDocuments } = extra('yaml')
 
 export type Yaml = string | number | boolean | null | readonly Yaml[] | Mapping
 type Mapping = { readonly [key: string]: Yaml }

@@ -22,6 +22,7 @@ for (const [what, stop] of Object.entries(STOPS)) {
       const cli = new Cli(flags, { group: true }, [...NPM, 'start', '--silent', '--'])
       try {
         const [, urls = ''] = await cli.says(/^ready: (.+)$/m)
+        assert.match(cli.stdout, /^journal file, peer server (node|uws)\nready: /m)
         const [one, other] = urls.split(' ')
         const written = await fetch(`${one}/kv/greeting`, { method: 'PUT', body: 'hello' })
         assert.ok(written.ok, await written.text())

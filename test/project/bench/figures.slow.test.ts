@@ -5,7 +5,6 @@ import * as assert from 'uvu/assert'
 import { type PartResult, ROOT, savedResults } from '../../../bench/harness/result.ts'
 import { type Comparison, comparisonsOf, etcdWins, rowOf, summaryOf } from '../../../bench/report/comparisons.ts'
 import { documentsOf } from '../../../bench/report/documents.ts'
-import { reportPage } from '../../../bench/report/page.ts'
 import { throws } from '../../support/throws.ts'
 
 const test = suite('the published figures')
@@ -63,10 +62,6 @@ test('the page marks each loss to etcd or Redis, and no win', () => {
     const { workload, epaxos, etcd } = rowOf(comparison)
     assert.match(page, `| ${workload} | ${epaxos} | ${etcdWins(comparison) ? `**${etcd}**` : etcd} |`)
   }
-})
-
-test('the report begins with a summary', () => {
-  assert.is(/<section id="(\w+)">/.exec(reportPage(results))?.[1], 'summary')
 })
 
 test('etcd wins by a margin at any one site, or by fewer failures, which the figure shows', () => {
