@@ -1,9 +1,9 @@
 /**
  * Runs the tests: `npm test -- --help` lists the options, and README.md describes the tiers.
  *
- * Each file runs in its own process group. Several run at a time (runner/jobs.ts), plus one while the CPU has idle
- * time. The run fails if a test fails, if no test ran, or if a file crashes, times out or leaks a handle or a process.
- * In CI an unlisted skip fails it too. Its last line is `N passed, N failed[, N skipped]`.
+ * The files of a batch (runner/batches.ts) share a process. Several batches run at a time (runner/jobs.ts), plus one
+ * while the CPU has idle time. The run fails if a test fails, if no test ran, or if a file crashes, times out or leaks
+ * a handle or a process. In CI an unlisted skip fails it too. Its last line is `N passed, N failed[, N skipped]`.
  */
 import { readFileSync } from 'node:fs'
 import { availableParallelism, cpus, totalmem } from 'node:os'
@@ -11,7 +11,8 @@ import { resolve } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { makeModules } from '../scripts/typescript-modules.mjs'
 import { KNOWN_FAILURE } from './project/campaign/campaign.ts'
-import { killAll, runFile } from './project/runner/file-process.ts'
+import { batchesOf } from './project/runner/batches.ts'
+import { killAll, runFiles } from './project/runner/file-process.ts'
 import { jobsFor } from './project/runner/jobs.ts'
 import { readOptions } from './project/runner/options.ts'
 import { type FileOutcome, outcomeOf } from './project/runner/outcome.ts'
@@ -35,8 +36,11 @@ const found = findTests(options)
 const files = found.filter((file) => options.tiers.includes(tierOf(file)))
 // A word that selects nothing is usually the old name of a file that has moved.
 const unmatched = options.words.filter((word) => !files.some((file) => file.includes(word)))
-const waiting = unmatched.length === 0 ? byDuration(files) : []
-const running = new Set<string>()
+const sourceOf = (file: string) => readFileSync(file, 'utf8')
+const batches = options.isAlone ? files.map((file) => [file]) : batchesOf(files, sourceOf)
+const waiting = unmatched.length === 0 ? byDuration(batches) : []
+let running = 0
+let isStopped = false
 const outcomes: FileOutcome[] = []
 
 const cores = availableParallelism()
@@ -52,6 +56,7 @@ await prepare()
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   // The killed files still print their output.
   process.on(signal, () => {
+    isStopped = true
     waiting.length = 0
     killAll()
   })
@@ -61,31 +66,33 @@ finish()
 
 /** Does once what the files would otherwise do concurrently: it installs their packages and bundles them. */
 async function prepare(): Promise<void> {
+  const chosen = waiting.flat()
   for (const directory of PACKAGE_DIRECTORIES) {
-    const uses = (file: string) =>
-      file.startsWith(directory) || readFileSync(file, 'utf8').includes(`packages of ${directory}`)
-    if (waiting.some(uses)) installPackages(directory)
+    const uses = (file: string) => file.startsWith(directory) || sourceOf(file).includes(`packages of ${directory}`)
+    if (chosen.some(uses)) installPackages(directory)
   }
+  // Files use these through their helpers.
+  if (chosen.some((file) => tierOf(file) !== 'fast')) installPackages('scripts/extras')
   // A file that fails to bundle reports the error when it runs.
-  await makeModules(waiting.map((file) => resolve(file))).catch(() => {})
+  await makeModules(chosen.map((file) => resolve(file))).catch(() => {})
 }
 
 /** The third job starts at the other end of the list, so that fewer live clusters run at a time. */
 async function work(job: number): Promise<void> {
   const next = () => (job === 2 ? waiting.pop() : waiting.shift())
-  for (let file = next(); file !== undefined; file = next()) await run(file)
+  for (let batch = next(); batch !== undefined; batch = next()) await run(batch)
 }
 
-/** Starts one more file, from the other end of the list, whenever the CPU had idle time. */
+/** Starts one more batch, from the other end of the list, whenever the CPU had idle time. */
 async function fill(): Promise<void> {
   const more: Promise<void>[] = []
   while (waiting.length > 0) {
     const [since, before] = [performance.now(), busyMs()]
     await pause(POLL_MS)
     const busy = (busyMs() - before) / (performance.now() - since) / cores
-    if (busy > BUSY || running.size >= maxJobs) continue
-    const file = waiting.pop()
-    if (file !== undefined) more.push(run(file))
+    if (busy > BUSY || running >= maxJobs) continue
+    const batch = waiting.pop()
+    if (batch !== undefined) more.push(run(batch))
   }
   await Promise.all(more)
 }
@@ -95,12 +102,17 @@ function busyMs(): number {
   return cpus().reduce((sum, { times }) => sum + times.user + times.nice + times.sys + times.irq, 0)
 }
 
-async function run(file: string): Promise<void> {
-  running.add(file)
-  const outcome = outcomeOf(await runFile(file, options.timeoutMs ?? rounds(TIMEOUT_MS[tierOf(file)])))
-  running.delete(file)
-  outcomes.push(outcome)
-  printFile(outcome, options.isDetailed)
+async function run(batch: readonly string[]): Promise<void> {
+  const timeoutMs = options.timeoutMs ?? rounds(TIMEOUT_MS[tierOf(batch[0] as string)])
+  running++
+  for (let rest = batch; rest.length > 0 && !isStopped;) {
+    rest = await runFiles(rest, timeoutMs, (fileRun) => {
+      const outcome = outcomeOf(fileRun)
+      outcomes.push(outcome)
+      printFile(outcome, options.isDetailed)
+    })
+  }
+  running--
 }
 
 function finish(): void {

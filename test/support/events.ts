@@ -17,6 +17,11 @@ export interface FileResult {
   readonly failed: number
   /** The handles that kept the process alive after its last test. */
   readonly open: readonly string[]
+  readonly cpuMs: number
+  /** The size of stdout so far, if that is a file. The output of the next test file begins there. */
+  readonly outputBytes: number
+  /** Whether the process ends now, instead of running another file. */
+  readonly isLast: boolean
 }
 
 declare global {

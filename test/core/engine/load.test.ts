@@ -6,6 +6,7 @@ import { engineSection } from '../../../src/core/engine/generated/engine-wasm.ts
 import { EVERYTHING, loadEngine } from '../../../src/core/engine/index.ts'
 import { rejects } from '../../support/throws.ts'
 
+// The outcome of the first compilation is kept, so this file needs its own process.
 const test = suite('engine: loading')
 
 const BYTES = readFileSync(createRequire(import.meta.url).resolve('epaxos/engine.wasm'))

@@ -1,10 +1,11 @@
-/** Runs a test file in a process group of its own, and ends the processes that it has started. */
+/** Runs test files in a process group of their own, and ends the processes that they have started. */
 
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { readdirSync, readFileSync } from 'node:fs'
-import { resolve } from 'node:path'
-import { text } from 'node:stream/consumers'
+import { closeSync, mkdtempDisposableSync, openSync, readdirSync, readFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
+import type { Readable } from 'node:stream'
 import { setTimeout as pause } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { moduleOf } from '../../../scripts/typescript-modules.mjs'
@@ -21,6 +22,8 @@ const HAS_GROUPS = process.platform !== 'win32'
 
 export interface FileRun {
   readonly file: string
+  /** The files that its process ran before. */
+  readonly earlier: readonly string[]
   readonly events: readonly TestEvent[]
   /** The text of stdout and stderr, interleaved. */
   readonly output: string
@@ -41,39 +44,62 @@ interface ProcessEntry {
 /** The process groups of the files that are running. */
 const groups = new Set<number>()
 
-/** Runs the file, and kills it after `timeoutMs`. No process of its group is left when the promise resolves. */
-export async function runFile(file: string, timeoutMs: number): Promise<FileRun> {
-  const startedAt = performance.now()
-  const child = spawn(process.execPath, await programOf(file), {
-    stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
+/**
+ * Runs the first file, and as many of the next ones as its process accepts. It calls `ran` for each, and resolves with
+ * the files that have not started. A file is killed after `timeoutMs`. No process of the group is left at the end.
+ */
+export async function runFiles(
+  files: readonly string[],
+  timeoutMs: number,
+  ran: (run: FileRun) => void,
+): Promise<string[]> {
+  // One file keeps the order of stdout and stderr, and its size tells which test file has written what.
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'epaxos-output-'))
+  const log = join(folder.path, 'log')
+  const logFd = openSync(log, 'a')
+  let current = { index: 0, events: [] as TestEvent[], startedAt: performance.now(), outputStart: 0 }
+  const child = spawn(process.execPath, await programOf(files), {
+    stdio: ['ignore', logFd, logFd, 'pipe'],
     detached: HAS_GROUPS,
-    env: environmentOf(file),
+    env: environmentOf(files[0] as string),
   })
+  closeSync(logFd)
   const group = child.pid as number
   groups.add(group)
-  const closed = once(child, 'close')
-  const eventLines = text(child.stdio[3] as NodeJS.ReadableStream)
-  let output = ''
-  for (const stream of [child.stdout, child.stderr]) {
-    stream?.setEncoding('utf8').on('data', (chunk) => {
-      output += chunk
-    })
-  }
   let timedOut = false
   const timer = setTimeout(() => {
     timedOut = true
     killGroup(group)
   }, timeoutMs)
+  const finish = (end: Pick<FileRun, 'exit' | 'timedOut' | 'leftBehind'>, outputEnd?: number) => {
+    const { index, events, startedAt, outputStart } = current
+    const output = readFileSync(log).toString('utf8', outputStart, outputEnd)
+    const durationMs = performance.now() - startedAt
+    ran({ file: files[index] as string, earlier: files.slice(0, index), events, output, durationMs, ...end })
+    current = { index: index + 1, events: [], startedAt: performance.now(), outputStart: outputEnd ?? 0 }
+  }
+  const eventPipe = child.stdio[3] as Readable
+  let partialLine = ''
+  eventPipe.setEncoding('utf8').on('data', (text: string) => {
+    const lines = (partialLine + text).split('\n')
+    partialLine = lines.pop() as string
+    for (const event of lines.map((line): TestEvent => JSON.parse(line))) {
+      current.events.push(event)
+      if (event.kind !== 'finished' || event.isLast) continue
+      timer.refresh()
+      finish({ exit: 0, timedOut: false, leftBehind: [] }, event.outputBytes)
+    }
+  })
+  const closed = once(child, 'close')
   const [code, signal] = await once(child, 'exit')
-  clearTimeout(timer)
   const leftBehind = await endGroup(group)
   groups.delete(group)
-  // A process that has left the group may hold the pipes open.
+  // A process that has left the group may hold the pipe open.
   await Promise.race([closed, pause(GRACE_MS, null, { ref: false })])
-  for (const stream of [child.stdout, child.stderr]) stream?.destroy()
-  const completeLines = (await eventLines).split('\n').slice(0, -1)
-  const events = completeLines.map((line) => JSON.parse(line))
-  return { file, events, output, exit: signal ?? code, timedOut, leftBehind, durationMs: performance.now() - startedAt }
+  eventPipe.destroy()
+  clearTimeout(timer)
+  finish({ exit: signal ?? code, timedOut, leftBehind })
+  return files.slice(current.index)
 }
 
 /** Kills all running test files. */
@@ -88,13 +114,14 @@ function environmentOf(file: string): NodeJS.ProcessEnv {
   return env
 }
 
-/** Returns the Node.js arguments for a test file: bundles, which start faster than the TypeScript loader. */
-async function programOf(file: string): Promise<string[]> {
-  // A file that fails to bundle reports the error when it runs.
-  const modules = [FILE_MAIN, resolve(file)].map((path) => moduleOf(path).catch(() => null))
-  const [program, module] = (await Promise.all(modules)) as [string | null, string | null]
-  if (program === null || module === null) return [...process.execArgv, FILE_MAIN, file]
-  return [program, file, module]
+/** Returns the Node.js arguments for the first files: bundles, which start faster than the TypeScript loader. */
+async function programOf(files: readonly string[]): Promise<string[]> {
+  const bundleOf = (path: string) => moduleOf(resolve(path)).catch(() => null)
+  const [program = null, ...modules] = await Promise.all([FILE_MAIN, ...files].map(bundleOf))
+  // A file that fails to bundle runs alone, and reports the error then.
+  if (program === null || modules[0] === null) return [...process.execArgv, FILE_MAIN, files[0] as string]
+  const bundled = modules.slice(0, modules.includes(null) ? modules.indexOf(null) : undefined)
+  return [program, ...bundled.flatMap((module, at) => [files[at], module] as string[])]
 }
 
 /** Waits for the processes that are ending, kills the rest and returns their command lines. */

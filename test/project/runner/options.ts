@@ -4,6 +4,8 @@ import { type Selection, TIERS, type Tier } from './selection.ts'
 
 export interface RunOptions extends Selection {
   readonly tiers: readonly Tier[]
+  /** Whether each file has a process of its own. */
+  readonly isAlone: boolean
   readonly jobs: number | undefined
   readonly timeoutMs: number | undefined
   /** Whether the run prints the volumes and the output of files that pass. It does in CI, and for chosen files. */
@@ -17,16 +19,18 @@ export function readOptions(args: readonly string[]): RunOptions {
     .option('--tiers <names>', `some of ${TIERS.join(',')} (default: fast; with words, all)`, tiersOf)
     .option('--containing <regexp>', 'run only the files whose source matches', patternOf)
     .option('--jobs <count>', 'the number of files that run at a time (default: by tier and cores)', positiveInteger)
+    .option('--alone', 'run each file in a process of its own', false)
     .option('--timeout <seconds>', 'the time after which a file is killed (default: by tier)', positiveInteger)
     .option('--folder <path>', 'the directory of the tests (default: test)')
     .parse(args, { from: 'user' })
   const words = command.args
-  const { tiers, containing, jobs, timeout, folder } = command.opts()
+  const { tiers, containing, alone, jobs, timeout, folder } = command.opts()
   return {
     folder: resolve(folder ?? join(import.meta.dirname, '../..')),
     words,
     containing,
     tiers: tiers ?? (words.length > 0 ? TIERS : ['fast']),
+    isAlone: alone,
     jobs,
     timeoutMs: timeout === undefined ? undefined : timeout * 1000,
     isDetailed: Boolean(process.env.CI) || words.length > 0 || containing !== undefined,

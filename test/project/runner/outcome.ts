@@ -6,18 +6,20 @@ import type { FileRun } from './file-process.ts'
 export interface FileOutcome extends FileRun {
   readonly passed: number
   readonly failed: number
+  /** It includes the processes that the file has waited for. It is 0 for a file that has not finished. */
+  readonly cpuMs: number
   /** The reasons, other than failed tests, for which the file fails. */
   readonly problems: readonly string[]
 }
 
 export function outcomeOf(run: FileRun): FileOutcome {
-  const [{ passed, failed } = { passed: 0, failed: 0 }] = eventsOf(run, 'finished')
+  const [{ passed, failed, cpuMs } = { passed: 0, failed: 0, cpuMs: 0 }] = eventsOf(run, 'finished')
   const problems = [
     ...exitProblems(run),
     ...run.leftBehind.map((command) => `left a process behind: ${command}`),
     ...(process.env.CI ? unlistedSkips(run) : []),
   ]
-  return { ...run, passed, failed, problems }
+  return { ...run, passed, failed, cpuMs, problems }
 }
 
 export function eventsOf<Kind extends TestEvent['kind']>({ events }: FileRun, kind: Kind) {

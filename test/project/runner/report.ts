@@ -3,7 +3,8 @@ import { whyAllowed } from './allowed-skips.ts'
 import { eventsOf, type FileOutcome } from './outcome.ts'
 import { withSourcePositions } from './source-positions.ts'
 
-const SLOWEST_FILES = 10
+/** How many of the files with the most CPU time are listed. */
+const DEAREST_FILES = { brief: 10, detailed: 30 }
 
 export function hasFailed({ failed, problems }: FileOutcome): boolean {
   return failed > 0 || problems.length > 0
@@ -15,7 +16,7 @@ export function knownFailuresOf(outcomes: readonly FileOutcome[]): string[] {
 
 /** Prints one line, and below it the output and the skipped tests if the file has failed or `isDetailed` is set. */
 export function printFile(outcome: FileOutcome, isDetailed: boolean): void {
-  const { file, problems, output, durationMs } = outcome
+  const { file, earlier, problems, output, durationMs } = outcome
   const hasDetails = isDetailed || hasFailed(outcome)
   console.log(`${hasDetails ? '\n' : ''}${file}: ${countsOf([outcome])}, ${seconds(durationMs)}`)
   if (!hasDetails) return
@@ -24,9 +25,11 @@ export function printFile(outcome: FileOutcome, isDetailed: boolean): void {
     console.log(`  skipped${missing.length > 0 ? `, needs ${missing.join(' and ')}` : ''}: ${title}`)
   }
   for (const problem of problems) console.log(`  ${file}: ${problem}`)
+  if (!hasFailed(outcome) || earlier.length === 0) return
+  console.log(`  its process ran other files before; to run them again: npm test -- ${[...earlier, file].join(' ')}`)
 }
 
-/** Prints what the run covered, its slowest files, and its failures again, in case only the tail of a log is kept. */
+/** Prints what the run covered, its dearest files, and its failures again, in case only the tail of a log is kept. */
 export function printSummary(outcomes: readonly FileOutcome[], durationMs: number, isDetailed: boolean): void {
   const volumes = new Map<string, number>()
   for (const { name, count } of outcomes.flatMap((outcome) => eventsOf(outcome, 'volume'))) {
@@ -42,10 +45,12 @@ export function printSummary(outcomes: readonly FileOutcome[], durationMs: numbe
 
   printList('known failures (docs/guarantees.md)', knownFailuresOf(outcomes))
 
-  const slowest = [...outcomes].sort((a, b) => b.durationMs - a.durationMs).slice(0, SLOWEST_FILES)
+  const dearest = outcomes.toSorted((a, b) => b.cpuMs - a.cpuMs)
   printList(
-    'slowest files',
-    slowest.map((outcome) => `${seconds(outcome.durationMs).padStart(8)}  ${outcome.file}`),
+    `CPU time of the dearest files, of ${seconds(outcomes.reduce((sum, { cpuMs }) => sum + cpuMs, 0))} in all`,
+    dearest
+      .slice(0, isDetailed ? DEAREST_FILES.detailed : DEAREST_FILES.brief)
+      .map(({ cpuMs, file }) => `${seconds(cpuMs).padStart(8)}  ${file}`),
   )
 
   const failures = outcomes.filter(hasFailed)

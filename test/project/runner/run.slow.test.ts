@@ -53,7 +53,7 @@ test('passes when all tests pass, and prints the sum of their volumes', async ()
   assert.is(code, 0)
   assert.is(lastLine, '2 passed, 0 failed')
   assert.match(output, /things: 40\n/)
-  assert.match(output, /slowest files:\n +[\d.]+ s {2}\S+(one|two)\.test\.ts\n/)
+  assert.match(output, /CPU time of the dearest files, of [\d.]+ s in all:\n +[\d.]+ s {2}\S+(one|two)\.test\.ts\n/)
 })
 
 test('reports a run that is too long only for a slow machine apart, and it hides no failure', async () => {
@@ -174,6 +174,49 @@ test('names a handle that a file left open', async () => {
   assert.is(code, 1)
   assert.match(output, /open\.test\.ts: left open: .*Timeout/)
   assert.is(lastLine, '1 passed, 1 failed')
+})
+
+/** A file that prints the id of its process to stdout and its name to stderr, and then runs `more`. */
+const printing = (name: string, more = '') =>
+  `console.log('pid of ${name}:', process.pid)\nconsole.error('${name} warns')\n${PASSING}${more}`
+
+const pidsIn = (output: string, names: string) => [...names].map((name) => output.match(`pid of ${name}: (.+)`)?.[1])
+
+test('files share a process unless they run alone, and each has its own output and volumes', async () => {
+  const counting = "import { volume } from '../../test/support/volumes.ts'\nvolume('things', 1)\n"
+  const files = { a: printing('a', counting), b: printing('b'), c: printing('c', counting), 'd.slow': printing('d') }
+  const { output, lastLine } = await run(files, ['.test'])
+  const [a, b, c, d] = pidsIn(output, 'abcd')
+  assert.equal([lastLine, b, c, d === a], ['4 passed, 0 failed', a, a, false])
+  for (const name of 'abc') assert.match(output, new RegExp(`${name}.test.ts: .*\npid of ${name}.*\n${name} warns\n`))
+  assert.match(output, /things: 2\n/)
+  assert.is(new Set(pidsIn((await run(files, ['.test', '--alone'])).output, 'abcd')).size, 4)
+})
+
+test('in a shared process, only the file that leaks or fails is named, and the next gets a new process', async () => {
+  const spoilers = {
+    b: 'setInterval(() => {}, 1000)',
+    d: "test('fails', () => assert.is(1, 2))\ntest.run()",
+    f: "test('exits', () => process.exit(0))\ntest.run()",
+    h: "process.env.CHANGED = '1'",
+    j: "import { spawn } from 'node:child_process'\nspawn('true')",
+  }
+  const names = 'abcdefghijk'
+  const files = Object.fromEntries([...names].map((name) => [name, printing(name, spoilers[name as 'b'])]))
+  const { output } = await run(files, ['.test'])
+  assert.match(output, /^failed: \S+\/b.test.ts, \S+\/d.test.ts, \S+\/f.test.ts$/m)
+  assert.match(output, /to run them again: npm test -- \S+\/c.test.ts \S+\/d.test.ts$/m)
+  const pids = pidsIn(output, names)
+  assert.equal(pids.map((pid) => names[pids.indexOf(pid)]).join(''), 'aacceeggiik')
+})
+
+test('each file of a process has the whole timeout, and one that measures memory runs alone', async () => {
+  const waiting = (name: string) => printing(name, 'await new Promise((done) => setTimeout(done, 2000))')
+  const files = { a: waiting('a'), b: waiting('b'), c: waiting('c'), d: printing('d', 'process.memoryUsage()') }
+  const slow = Object.fromEntries(Object.entries(files).map(([name, text]) => [`${name}.slow`, text]))
+  const { output, lastLine } = await run(slow, ['.test', '--timeout', '6'])
+  const [a, , c, d] = pidsIn(output, 'abcd')
+  assert.equal([lastLine, c, d === a], ['4 passed, 0 failed', a, false])
 })
 
 test('names a file that crashed, or ended before its last test', async () => {

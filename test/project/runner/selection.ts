@@ -34,6 +34,7 @@ export function findTests({ folder, words, containing }: Selection): string[] {
 /** The files that take half a minute or more, for a first run that has no recorded durations. */
 const LONGEST = [
   'docs/pages',
+  'upgrade/directories',
   'scenarios/scenarios',
   'simulator/simulator',
   'simulator/canary',
@@ -48,15 +49,16 @@ const LONGEST = [
   'smoke/',
 ]
 
-/** Sorts longest first, so that no long file runs alone at the end. Files that never ran go first. */
-export function byDuration(files: readonly string[]): string[] {
+/** Sorts batches of files longest first, so that no long one runs alone at the end. Those that never ran go first. */
+export function byDuration(batches: readonly string[][]): string[][] {
   const known = readDurations()
-  const durationOf = (file: string) => known[file] ?? Number.POSITIVE_INFINITY
-  const indexOf = (file: string) => {
-    const place = LONGEST.findIndex((name) => file.includes(name))
+  const durationOf = (files: string[]) =>
+    files.reduce((sum, file) => sum + (known[file] ?? Number.POSITIVE_INFINITY), 0)
+  const indexOf = (files: string[]) => {
+    const place = LONGEST.findIndex((name) => files.some((file) => file.includes(name)))
     return place < 0 ? LONGEST.length : place
   }
-  return [...files].sort((a, b) => durationOf(b) - durationOf(a) || indexOf(a) - indexOf(b) || (a < b ? -1 : 1))
+  return batches.toSorted((a, b) => durationOf(b) - durationOf(a) || indexOf(a) - indexOf(b))
 }
 
 export function rememberDurations(outcomes: readonly { readonly file: string; readonly durationMs: number }[]): void {
