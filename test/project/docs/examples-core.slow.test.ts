@@ -29,14 +29,15 @@ async function start(example: string, ...args: (string | number)[]): Promise<Chi
   const words = ['--expose-gc', '--import', MEMORY_PROBE, join(EXAMPLES, example), ...args.map(String)]
   // A startup snapshot does not load with other flags of V8.
   const env = { ...process.env, NODE_OPTIONS: '' }
-  const child = spawn(process.execPath, words, { env, stdio: ['ignore', 'pipe', 'inherit', 'ipc'] })
+  const child = spawn(process.execPath, words, { env, stdio: ['ignore', 'pipe', 'inherit', 'ipc'], detached: true })
   running.add(child.on('exit', () => running.delete(child)))
   assert.match(`${await Promise.race([once(child.stdout!, 'data'), once(child, 'exit')])}`, 'http://')
   return child
 }
 
+/** Kills its process group, because the server of esbuild can outlive its parent by seconds. Throws if it has ended. */
 async function kill(child: ChildProcess): Promise<void> {
-  assert.ok(child.kill('SIGKILL'), 'the process was still running')
+  process.kill(-child.pid!, 'SIGKILL')
   await once(child, 'exit')
 }
 
