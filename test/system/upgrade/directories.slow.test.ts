@@ -178,13 +178,15 @@ for (const [key, release] of Object.entries(RELEASES)) {
     return some('stored directories', [...cases.slice(at), ...cases.slice(0, at)], 1)
   }
 
-  for (const stored of [...sample(OF_THREE), ...sample(EMBEDDED)]) {
+  // At volume 1, only the last release gets both kinds of cluster, and a survivor.
+  const isLast = key === Object.keys(RELEASES).at(-1)
+  for (const stored of isLast ? [...sample(OF_THREE), ...sample(EMBEDDED)] : sample(STORED_CLUSTERS)) {
     withTar(`${release}: ${stored.name} opens whole, accepts writes, and survives an upgrade and a kill`, () =>
       openAndUpgrade(format, stored),
     )
   }
 
-  for (const [stored, id] of sample(SURVIVORS)) {
+  for (const [stored, id] of isLast ? sample(SURVIVORS) : some('stored directories', SURVIVORS, 0)) {
     withTar(`${release}: replica ${id} of ${stored.name} can be inspected, and restored as a survivor`, () =>
       restoreSurvivor(format, stored, id),
     )

@@ -1,5 +1,5 @@
 /**
- * Writes `format-N.backup`, with the contents that backups.test.ts expects. It runs the build of the working tree, or
+ * Writes `format-N.backup`, with what backups.slow.test.ts expects. It runs the build of the working tree, or
  * that of the commit whose full hash is the argument. It never replaces a file.
  */
 import { writeFileSync } from 'node:fs'

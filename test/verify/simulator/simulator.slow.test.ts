@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { DEFAULT_TIMING } from '../../../src/core/protocol/timing.ts'
 import { engineMakers, wasmEngine } from '../../support/clusters/engine-makers.ts'
 import { freshSeed } from '../../support/random.ts'
-import { rounds, some, volume } from '../../support/volumes.ts'
+import { reduced, rounds, some, volume } from '../../support/volumes.ts'
 import { drawOptions, type Options } from './options.ts'
 import { failureText } from './report.ts'
 import { runWith, Series } from './series.ts'
@@ -86,7 +86,7 @@ test('keep every guarantee under every kind of fault', async () => {
 
 test('keep them where recoveries often wait for other instances', async () => {
   const first = freshSeed()
-  for (let seed = first; seed < first + rounds(2); seed++) await run(seed, waits)
+  for (let seed = first; seed < first + rounds(reduced(2, 1)); seed++) await run(seed, waits)
 })
 
 // The seeds of past failures are replayed, but nothing checks that they still take the same path.
@@ -138,7 +138,7 @@ test('keep them with the seeds of past failures: peers that start a later epoch 
 
 test('keep them from a fresh seed on', async () => {
   const first = freshSeed()
-  for (let seed = first; seed < first + rounds(3); seed++) await run(seed, fresh)
+  for (let seed = first; seed < first + rounds(reduced(3, 1)); seed++) await run(seed, fresh)
 })
 
 test('keep them with the seed of a past failure: a crash right after the checkpoint of an epoch', async () => {
@@ -179,7 +179,7 @@ const FOUND: readonly (readonly [number, string])[] = [
   [200000705, 'a full disk at a member that reported on a state transfer in progress'],
 ]
 
-for (const [seed, what] of some('seeds that the simulator once found', FOUND, 2)) {
+for (const [seed, what] of some('seeds that the simulator once found', FOUND, 1)) {
   test(`pass regression seed ${seed}: ${what}`, async () => {
     const { failure } = await runWith(drawOptions(seed), [wasmEngine])
     assert.is(failure, null, String(failure?.stack))

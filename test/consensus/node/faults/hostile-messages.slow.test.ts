@@ -14,7 +14,7 @@ import { freePorts } from '../../../support/ports.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { assertWithin, references } from '../../../support/time-limits.ts'
 import { until } from '../../../support/until.ts'
-import { rounds, volume } from '../../../support/volumes.ts'
+import { reduced, rounds, volume } from '../../../support/volumes.ts'
 import { RawPeer } from '../../transport/raw-peer.ts'
 import { laterStartOf } from './impostor.ts'
 
@@ -152,7 +152,7 @@ test('every message with every field at its extremes stops or delays no replica,
     const peer = await pose(victim, other)
     const turns = watchTurns()
     let sent = 0
-    for (let round = 0; round < rounds(3); round++) {
+    for (let round = 0; round < rounds(reduced(3, 1)); round++) {
       for (const [, type] of messageTypes) {
         peer.socket.send(frameOf(random, type, 50))
         sent += 50

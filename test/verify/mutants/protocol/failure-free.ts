@@ -82,7 +82,7 @@ export const FAILURE_FREE: readonly Mutant[] = [
         to: 'attempt, attempt.union, isProved)',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/scenarios.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/scenarios.slow.test.ts', isFull: true },
   },
   {
     name: 'the slow path takes the initial dependencies, not the union',

@@ -232,7 +232,7 @@ export const RECOVERY: readonly Mutant[] = [
   {
     name: 'waiting recoveries keep the later slots of their row from being recovered',
     patches: [{ file: 'core/protocol/liveness.ts', from: 'if (instance.waitings.length === 0) seen++', to: 'seen++' }],
-    detector: { by: 'test', file: 'core/protocol/waits.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/waits.slow.test.ts' },
   },
   {
     name: 'a lower ballot is promised after a higher one',
@@ -259,12 +259,12 @@ export const RECOVERY: readonly Mutant[] = [
         to: 'bytes > 0 && (context.peers.behind & (1 << from)) !== 0',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/outages.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/outages.slow.test.ts', isFull: true },
   },
   {
     name: 'a request for commits waits while the link is congested',
     patches: [{ file: 'core/protocol/quota.ts', from: ' && nowMs < peer.repeatedMs + peer.roundTripMs', to: '' }],
-    detector: { by: 'test', file: 'core/protocol/outages.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/outages.slow.test.ts', isFull: true },
   },
   {
     name: 'an instance that is accepted as a no-op leaves the conflict index',

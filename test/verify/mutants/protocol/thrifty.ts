@@ -3,7 +3,7 @@ import type { Mutant } from '../mutant.ts'
 const OUTSIDER = '--replicas 5 --opening outsider --instances 2 --proposers 0,3 --thrifty 0,3 --recoveries 1'
 const FIVE = '--replicas 5 --instances 2 --proposers 0,1 --thrifty 0,1 --recoveries 1'
 
-const WAITS = { by: 'test', file: 'core/protocol/waits.test.ts' } as const
+const WAITS = { by: 'test', file: 'core/protocol/waits.slow.test.ts' } as const
 
 /** Defects of the thrifty mode (protocol.md §12). */
 export const THRIFTY: readonly Mutant[] = [

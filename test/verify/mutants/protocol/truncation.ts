@@ -11,7 +11,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: 'peers.live > 0 ? Math.min(WITNESSES, quorums.slow, alive.length) : 1',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/truncation/lag.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/lag.slow.test.ts' },
   },
   {
     name: 'a late PreAccept is not raised to what was truncated since',
@@ -22,7 +22,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: 'context.engine.dependencies(row, slot, message.batch.footprint)',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/truncation/floor.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/floor.slow.test.ts' },
   },
   {
     name: 'the floor rule left out',
@@ -99,7 +99,7 @@ export const TRUNCATION: readonly Mutant[] = [
           '  const conflicts = validate(context, instance, { ...message, deps: raised, initDeps: raised })\n',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/truncation/floor.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/floor.slow.test.ts' },
   },
   {
     name: 'a truncated instance is treated as unknown',
@@ -131,7 +131,7 @@ export const TRUNCATION: readonly Mutant[] = [
         to: '    assert(slot > 0,',
       },
     ],
-    detector: { by: 'test', file: 'core/protocol/truncation/floor.test.ts' },
+    detector: { by: 'test', file: 'core/protocol/truncation/floor.slow.test.ts' },
   },
   {
     name: 'a replay executes only at its end',

@@ -161,7 +161,7 @@ export const FORMATS: readonly Mutant[] = [
     from: 'const SHORT_PREFIX_BYTES = 32',
     to: 'const SHORT_PREFIX_BYTES = 33',
   }),
-  unpinned('another work credit', 'consensus/execution/format.test.ts', {
+  unpinned('another work credit', 'consensus/execution/format.slow.test.ts', {
     file: 'consensus/execution/group-allowance.ts',
     from: 'const CREDIT_FACTOR = 6',
     to: 'const CREDIT_FACTOR = 7',

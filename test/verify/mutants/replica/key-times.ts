@@ -10,7 +10,7 @@ const EXPIRIES = 'consensus/node/clients/time/expiries.ts'
 const TIME_TEST = 'server/redis/commands/time-order.slow.test.ts'
 const EXPIRY_TEST = 'server/redis/commands/expiry.slow.test.ts'
 const STAMP_TEST = 'server/redis/commands/clocks-set-back.slow.test.ts'
-const ORDER_TEST = 'consensus/execution/expiry-check.test.ts'
+const ORDER_TEST = 'consensus/execution/expiry-check.slow.test.ts'
 
 function mutant(name: string, file: string, from: string, to: string, test = TIME_TEST): Mutant {
   return { name: `times of keys: ${name}`, patches: [{ file, from, to }], detector: { by: 'test', file: test } }

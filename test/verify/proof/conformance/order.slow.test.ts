@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { loadModel } from '../../../../proof/models.ts'
 import { type EngineMaker, referenceEngine } from '../../../support/clusters/engine-makers.ts'
 import { freshSeed } from '../../../support/random.ts'
-import { rounds, volume } from '../../../support/volumes.ts'
+import { reduced, rounds, volume } from '../../../support/volumes.ts'
 import { Counters } from '../../simulator/counters.ts'
 import { counterOf } from './order/conform.ts'
 import { conformAtomicReads, conformRawNode, conformRelay, conformSimulation } from './order/runs.ts'
@@ -14,13 +14,18 @@ const test = suite('conformance to order.model')
 const ACTIONS = [...loadModel('order').actions.keys()].filter((action) => action !== 'confirm')
 const EVERY_CASE = [...ACTIONS, 'cycle', 'restart from a checkpoint', 'all facts evaluated']
 
-/** Runs the first seeds, and fails unless they take every action of the model and reach the other cases. */
+/**
+ * Runs the first seeds, and fails unless they take every action of the model and reach the other cases. At volume 1, it
+ * stops as soon as they have.
+ */
 async function conformAll(run: (seed: number) => Promise<Counters>, count: number, others: string[] = []) {
   const reached = new Counters()
-  for (let seed = 1; seed <= count; seed++) reached.addAll((await run(seed)).entries())
-  const missed = [...EVERY_CASE, ...others].filter((what) => reached.get(counterOf(what)) === 0)
-  assert.equal(missed, [], 'the runs reach every case')
-  volume('runs that conform to order.model', count)
+  const missed = () => [...EVERY_CASE, ...others].filter((what) => reached.get(counterOf(what)) === 0)
+  for (let seed = 1; seed <= (missed().length > 0 ? count : reduced(count, 0)); seed++) {
+    reached.addAll((await run(seed)).entries())
+    volume('runs that conform to order.model', 1)
+  }
+  assert.equal(missed(), [], 'the runs reach every case')
 }
 
 test('the cluster of the tests takes every action', () => conformAll(conformRelay, 30))
@@ -56,7 +61,10 @@ const swappingEngine: EngineMaker = {
 }
 
 test('a step that no rule permits fails with its seed, the step and the rule', async () => {
-  const refusal = await conformAll((seed) => conformRelay(seed, swappingEngine), 30).catch(String)
+  const runs = async () => {
+    for (let seed = 1; seed <= 30; seed++) await conformRelay(seed, swappingEngine)
+  }
+  const refusal = await runs().catch(String)
   assert.match(
     `${refusal}`,
     /^Nonconformance: seed \d+, epoch 0, step \d+ \(row \d: apply .*\): the model refuses apply/,

@@ -36,7 +36,7 @@ test('keep their order, their transactions and their jobs, from a fresh seed on'
 })
 
 test('get each message once and in order, or are disconnected, from a fresh seed on', async () => {
-  for (let seed = freshSeed(), left = rounds(2); left > 0; left--, seed++) {
+  for (let seed = freshSeed(), left = rounds(reduced(2, 1)); left > 0; left--, seed++) {
     const outcome = await runWith(publishing(seed), [wasmEngine])
     volume('simulated clusters with publishers', 1)
     assert.is(outcome.failure, null, outcome.failure === null ? '' : failureText(outcome))
