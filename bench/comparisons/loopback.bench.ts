@@ -8,6 +8,7 @@ import { MedianRows, percentiles, type Row, type Tables } from '../harness/resul
 import { epaxos } from './drivers/epaxos.ts'
 import { etcd } from './drivers/etcd.ts'
 import { buildLoad, COMPILER, canBuildLoad, runLoad, WARM_WRITES, warmUp } from './drivers/load.ts'
+import { contend } from './drivers/locks.ts'
 import { CLIENTS, REDIS_SERVER, REDIS_SYSTEMS, type RedisServers, writeTo } from './drivers/redis.ts'
 import { installedOf, missingRow, type Peer, withServers } from './drivers/server.ts'
 
@@ -15,6 +16,7 @@ const CONNECTIONS = 192
 const LOW_RATE = 100
 const IN_FLIGHT = 1000
 const LARGE = { connections: 6, bytes: 1 << 20, keys: 10 }
+const CONTENDERS = 10
 const PIPELINES = [16, 1]
 
 const FULL = { runs: 3, seconds: 2 }
@@ -28,6 +30,7 @@ const NOTES = [
     `one write in flight each. At low load, ${LOW_RATE} such writes per second arrive at random times.`,
   `Batched: the client of each replica keeps ${IN_FLIGHT.toLocaleString('en')} commands in flight, and sends many in ` +
     "one message. etcd's client does not batch independent requests, so it has no such figure.",
+  `Lock: ${CONTENDERS} clients take one lock and release it at once, with \`db.lock\` or etcd's mutex in Go.`,
   `Large: unbatched writes of 1 MiB, on ${LARGE.connections} connections that each overwrite ${LARGE.keys} keys.`,
 ]
 
@@ -51,6 +54,12 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
     if (!smoke) await warmUp(system, servers.at, CONNECTIONS)
     await writes(system, servers, 'unbatched', { connections: CONNECTIONS })
     await writes(system, servers, 'low', { connections: 12, rate: LOW_RATE })
+    await repeat(loads, { system, load: 'lock', work: 'handovers' }, async () => {
+      const latencies = await (system === 'etcd'
+        ? runLoad(system, servers.at, { seconds, connections: CONTENDERS, locks: 1 })
+        : contend(servers.at, CONTENDERS, seconds))
+      return { commandsPerSecond: latencies.length / seconds, ...percentiles(latencies) }
+    })
   }
   const batched = async (replicas: Replicas) => {
     for (const work of ['writes', 'reads'] as const) {
@@ -83,8 +92,8 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       await writes('etcd', servers, 'large', LARGE)
     })
   const { installed, missing } = installedOf('loopback', {
-    etcd: { needs: etcd.needs, seconds: 55, run: onEtcd },
-    epaxos: { needs: null, seconds: 75, run: onEpaxos },
+    etcd: { needs: etcd.needs, seconds: 65, run: onEtcd },
+    epaxos: { needs: null, seconds: 85, run: onEpaxos },
     'epaxos over RESP': { needs: null, seconds: 25, run: () => overResp('epaxos') },
     redis: { needs: REDIS_SERVER, seconds: 25, run: () => overResp('redis') },
   })

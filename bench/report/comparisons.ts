@@ -94,6 +94,7 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
       compare('Durable writes on loopback at low load, median', where(loads, { load: 'low' }), 'p50Ms', 'ms'),
       rate('Throughput of unbatched durable writes', { load: 'unbatched' }, true),
       rate('Durable writes of 1 MiB', { load: 'large' }),
+      ...(loads.some(({ load }) => load === 'lock') ? [rate('Handovers of a contended lock', { load: 'lock' })] : []),
       rate('Batched durable writes', { load: 'batched', work: 'writes' }),
       rate('Batched linearizable reads', { load: 'batched', work: 'reads' }),
     ]

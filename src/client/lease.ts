@@ -5,8 +5,8 @@ import { built } from '../consensus/execution/arguments.ts'
 import type { Watch } from '../consensus/execution/watch.ts'
 import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import type { TransactionResponse } from '../store/encoding/calls.ts'
-import type { Transaction } from '../store/encoding/commands.ts'
-import type { ReadOptions } from './reads.ts'
+import type { Operation, Transaction } from '../store/encoding/commands.ts'
+import type { EntriesPage, KeysOptions, ReadOptions } from './reads.ts'
 
 /**
  * A stopwatch that errs on the high side. The monotonic clock stops while some machines sleep, and the wall clock may
@@ -38,7 +38,11 @@ export function keyOf(kind: 'locks' | 'leaders' | 'limits', name: string): strin
 export interface LeaseStore {
   get(key: string, options: ReadOptions): Promise<string | null>
   ttl(key: string): Promise<number | null>
+  expire(key: string, ttlMs: number): Promise<boolean>
+  entryPages(options: KeysOptions): AsyncIterable<EntriesPage>
   transaction(transaction: Transaction): Promise<TransactionResponse>
+  /** Reads the keys at one moment, like a `min` read. */
+  peek(keys: readonly string[]): Promise<TransactionResponse>
   /** Starts when it is iterated, so that no write waits for it, such as the renewal of another lock. */
   watchLazily(prefix: string): Watch
 }
@@ -53,7 +57,9 @@ const EARLY_MS = 200
 const DRIFT = 0.101
 
 /** With this many renewals per TTL, each has about 70 % of the TTL to succeed. */
-const RENEWALS = 5
+export const RENEWALS = 5
+
+export const MAX_TTL_MS = 86_400_000
 
 /** The keys of a lock or election. The last segment names the role of the key, so no two names share a key. */
 export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
@@ -67,6 +73,12 @@ export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
     last: `${prefix}last`,
     /** Exists while this client waits. The value is the id of its predecessor, or empty. */
     waiting: (id: string) => `${prefix}${id}`,
+    /** Counts the waiters that have joined. It exists at least while one of them waits. */
+    tickets: `${prefix}tickets`,
+    /** The count at which this waiter joined. No key is longer than an entry, so the id loses a character. */
+    ticket: (id: string) => `${prefix}#${id.slice(1)}`,
+    /** The id and the TTL of a waiter that accepts a handover from this client. */
+    next: (id: string) => `${prefix}>${id.slice(1)}`,
   }
 }
 
@@ -85,12 +97,26 @@ export interface Claim {
   readonly ttlMs: number
   /** The minimum time for which others are excluded after acquisition, even if the lock is released; 0 for none. */
   readonly minHoldMs: number
+  /** Whether the previous holder may take the lock for this claim. The value must then be the id. */
+  readonly acceptsHandover: boolean
 }
 
 export interface Acquisition {
   readonly token: number
-  /** Started before the request was sent. */
+  /** Started before the TTL of the holder key. */
   readonly since: Elapsed
+  /** The value of this client's key `next` when it acquired the lock; empty for none. */
+  readonly next: string
+}
+
+/** The operations that make a client the holder. The first result is its token. */
+export function taking(keys: LeaseKeys, value: string, ttlMs: number): Operation[] {
+  return [{ increment: keys.token }, { put: keys.holder, value, ttlMs }]
+}
+
+/** The operations that remove a waiter from the queue. */
+export function dequeuing(keys: LeaseKeys, id: string): Operation[] {
+  return [{ delete: keys.waiting(id) }, { delete: keys.ticket(id) }]
 }
 
 /**
@@ -111,6 +137,7 @@ export class Lease {
   readonly signal: AbortSignal
   readonly #claim: Claim
   readonly #ended: (lease: Lease) => void
+  readonly #next: string
   readonly #loss = new AbortController()
   /** The time since the lock was taken; null if it arrived already expired, so that nothing has run under it. */
   readonly #age: Elapsed | null
@@ -119,16 +146,17 @@ export class Lease {
   #renewal: Timer
   #expiry: Timer
 
-  constructor(claim: Claim, { token, since }: Acquisition, ended: (lease: Lease) => void) {
+  constructor(claim: Claim, { token, since, next }: Acquisition, ended: (lease: Lease) => void) {
     this.name = claim.name
     this.token = token
     this.#claim = claim
     this.#ended = ended
     this.#since = since
+    this.#next = next
     this.#age = this.leftMs > 0 ? new Elapsed(claim.runtime) : null
     this.signal = withAbortCheck(this.#loss.signal, () => this.#checkExpiry())
     this.#expiry = this.#untilExpiry()
-    this.#renewal = claim.runtime.after(claim.ttlMs / RENEWALS, () => this.#renew())
+    this.#renewal = claim.runtime.after(Math.max(claim.ttlMs / RENEWALS - since.ms, 0), () => this.#renew())
   }
 
   /** Whether this client certainly holds the lock right now. */
@@ -213,10 +241,27 @@ export class Lease {
     const { store, keys, value } = this.#claim
     const key = keys.holder
     const ttlMs = this.#minHoldLeftMs
-    if (ttlMs <= 0) return await free(store, key, value)
+    // Both are sent as one group, so a handover that fails delays nothing.
+    if (ttlMs <= 0) return void (await Promise.all([this.#handOver(), free(store, key, value)]))
     // The key gets another value, so that a renewal that is still in flight does not extend it.
     const released = { put: key, value: 'released', ttlMs }
     await store.transaction({ if: [{ key, equals: value }], then: [released] }).catch(() => {})
+  }
+
+  /** Takes the lock for the next waiter, if that still waits right behind this holder and accepts it. */
+  async #handOver(): Promise<void> {
+    if (this.#next === '') return
+    const { store, keys, id, value } = this.#claim
+    const [next, ttlMs] = this.#next.split(' ') as [string, string]
+    const handover = {
+      if: [
+        { key: keys.holder, equals: value },
+        { key: keys.waiting(next), equals: id },
+        { key: keys.next(id), equals: this.#next },
+      ],
+      then: [...taking(keys, next, Number(ttlMs)), ...dequeuing(keys, next), { delete: keys.next(id) }],
+    }
+    await store.transaction(handover).catch(() => {})
   }
 }
 

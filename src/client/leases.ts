@@ -4,7 +4,7 @@ import { closingOnReturn, type Watch } from '../consensus/execution/watch.ts'
 import { hexOf } from '../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import { utf8 } from '../store/encoding/calls.ts'
-import { type Claim, Lease, type LeaseKeys, type LeaseStore, leaseKeys } from './lease.ts'
+import { type Claim, Lease, type LeaseKeys, type LeaseStore, leaseKeys, MAX_TTL_MS } from './lease.ts'
 import { type Platform, systemPlatform } from './platform.ts'
 import { Waiter } from './waiter.ts'
 
@@ -55,7 +55,6 @@ export class Leadership extends Lease {
 const LOCK_OPTIONS = ['ttlMs', 'waitMs', 'signal']
 
 const MIN_TTL_MS = 1000
-const MAX_TTL_MS = 86_400_000
 /** The maximum delay of a timer. */
 const MAX_WAIT_MS = 2 ** 31 - 1
 
@@ -135,7 +134,10 @@ export class Leases {
     if (aborted !== undefined) throw abortedBy(aborted, 'refused')
     const id = hexOf(this.#platform.randomBytes(ID_LENGTH / 2))
     const value = `${id}${shown}`
-    const claim: Claim = { store: this.#store, runtime: this.#platform, name, keys, id, value, ttlMs, minHoldMs }
+    // The waiter may be dead: `leaders()` must not name it, and it must not hold for longer than its TTL.
+    const acceptsHandover = Kind === Lease && minHoldMs === 0
+    const [store, runtime] = [this.#store, this.#platform]
+    const claim: Claim = { store, runtime, name, keys, id, value, ttlMs, minHoldMs, acceptsHandover }
     const waiter = new Waiter(claim)
     this.#waiters.add(waiter)
     return new Promise((resolve, reject) => {

@@ -1,35 +1,51 @@
 import type { Timer } from '../consensus/base/runtime.ts'
 import type { Watch } from '../consensus/execution/watch.ts'
+import { latin1 } from '../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../core/base/errors.ts'
-import { type OperationResult, utf8 } from '../store/encoding/calls.ts'
+import { type OperationResult, type TransactionResponse, utf8 } from '../store/encoding/calls.ts'
 import type { Operation } from '../store/encoding/commands.ts'
-import { type Acquisition, type Claim, Elapsed, free } from './lease.ts'
+import { type Acquisition, type Claim, dequeuing, Elapsed, free, MAX_TTL_MS, RENEWALS, taking } from './lease.ts'
 
 /** The minimum interval between two checks of an expiring key. */
 const MIN_CHECK_MS = 100
 
+/** The first check comes after this time, so that a short wait needs no quorum read. */
+const FIRST_CHECK_MS = 500
+
 /** The maximum delay of a timer. */
 const MAX_TIMER_MS = 2 ** 31 - 1
+
+/** The predecessor of a waiter that joins after the end of the queue was lost. No waiter has this id. */
+const UNKNOWN = '?'
 
 /**
  * Waits for a lock in a FIFO queue. Each waiter watches its predecessor, and only the first watches the holder. A queue
  * entry expires like a lock unless its owner renews it.
  *
  * A free lock takes one transaction, which increments the token and puts the holder, or else joins the queue. A waiter
- * that leaves deletes its entry, and its successor follows the predecessor named there.
+ * that leaves deletes its entry, and its successor follows the predecessor named there. Where that chain breaks, the
+ * successor lists the queue, and finds its predecessor by the tickets. Clients of 0.7.0 have only the chain.
  *
- * A handover takes two round trips to a quorum: the release and the acquisition. The waiter learns of the release from
- * a watch or a `min` read, which contact no other replica. A stale result cannot break mutual exclusion, because the
- * acquisition checks the holder again. But if a waiter gives up right after a failover, the next one can overtake the
- * queue.
+ * A handover takes one commit if the holder has seen its successor: the release then takes the lock for it. Otherwise
+ * the successor takes the lock with a second commit. The waiter learns of the release from a watch or a `min` read,
+ * which contact no other replica. A stale result cannot break mutual exclusion: either a transaction checks the holder
+ * again, or the lease counts from the request that joined the queue, which precedes the release. It must not count from
+ * a renewal of the entry, because the release may have got its time before that, and execute after it.
  */
 export class Waiter {
   readonly #options: Claim
   readonly #mine: string
   /** Whether the first request has completed. Only then is the predecessor known. */
   #hasResponse = false
-  /** The id of the predecessor; empty if none is known. */
+  /** The id of the latest predecessor; empty if the queue was empty. */
   #ahead = ''
+  #ticket = 0
+  /** Whether every waiter ahead is known to be gone. */
+  #isFirst = false
+  /** The key with which this waiter asks its predecessor for a handover; null if there is none. */
+  #request: string | null = null
+  /** Whether a renewal has missed the entry: it has expired, or the watch is late to report a handover. */
+  #isDequeued = false
   #watch: Watch | null = null
   /** Whether this waiter has removed its keys. */
   #hasLeft = false
@@ -68,30 +84,41 @@ export class Waiter {
    * @param waitMs rejects with code `held` this long after the call; 0 for no waiting, undefined for no limit
    */
   async take(waitMs: number | undefined): Promise<Acquisition> {
-    const { store, runtime, keys, id, ttlMs } = this.#options
+    const { store, runtime, keys, id, ttlMs, acceptsHandover } = this.#options
     const mayWait = waitMs !== 0
     let stopRenewals: (() => void) | undefined
     let limit: Timer | undefined
     try {
       const since = new Elapsed(runtime)
-      const { succeeded, results } = await store.transaction({
-        if: [keys.holder, keys.last].map((key) => ({ key, absent: true as const })),
+      const state = [keys.last, keys.tickets, keys.holder]
+      const joining = [this.#stay(keys.last, id), this.#stay(this.#mine, ''), { increment: keys.tickets }]
+      const response = store.transaction({
+        if: state.map((key) => ({ key, absent: true as const })),
         then: this.#taking,
-        else: mayWait ? [{ get: keys.last }, this.#stay(keys.last, id), this.#stay(this.#mine, '')] : [],
+        else: [...state.map((get) => ({ get })), ...(mayWait ? joining : [])],
       })
+      if (mayWait) this.#renewTickets()
+      const { succeeded, results } = await response
       this.#hasResponse = true
-      if (succeeded) return this.#acquired(results, since)
+      if (succeeded) return this.#acquired({ token: numberOf(results[0]), since, next: '' })
+      const [last, tickets, holder] = state.map((_, at) => textOf(results[at])) as [string, string, string]
       if (!mayWait) {
+        if (last === '' && holder === '' && (await this.#clearTickets(tickets))) return await this.take(0)
         this.#hasLeft = true
         throw this.#held
       }
-      this.#ahead = textOf(results[0])
-      if (this.#ahead !== '') this.#renewEntry()
+      this.#ticket = numberOf(results.at(-1))
+      this.#ahead = last || (tickets && UNKNOWN)
+      this.#isFirst = this.#ahead === ''
+      if (last !== '' && acceptsHandover) this.#request = keys.next(last)
+      if (!this.#isFirst) this.#renewEntry(this.#request === null ? [] : [this.#stay(this.#request, `${id} ${ttlMs}`)])
       this.throwIfGivenUp()
       stopRenewals = runtime.every(ttlMs / 3, () => this.#renew())
       if (waitMs !== undefined) limit = runtime.after(Math.max(waitMs - since.ms, 0), () => this.giveUp(this.#held))
-      while (this.#ahead !== '') this.#ahead = await this.#gone(keys.waiting(this.#ahead))
-      return await this.#takeNext()
+      for (;;) {
+        const acquisition = await this.#takeNext((await this.#awaitTurn()) ? since : null)
+        if (acquisition !== null) return this.#acquired(acquisition)
+      }
     } catch (error) {
       this.#leave()
       throw error
@@ -101,28 +128,97 @@ export class Waiter {
     }
   }
 
-  async #takeNext(): Promise<Acquisition> {
-    const { store, runtime, keys, id } = this.#options
+  /** Waits until the lock may have been handed over (true), or is free while this waiter is the first (false). */
+  async #awaitTurn(): Promise<boolean> {
+    const { keys, value } = this.#options
     for (;;) {
-      await this.#gone(keys.holder)
-      const since = new Elapsed(runtime)
-      const { succeeded, results } = await store.transaction({
-        if: [{ key: keys.holder, absent: true }],
-        then: [...this.#taking, { delete: this.#mine }, { get: keys.last }],
+      const named = this.#isFirst ? '' : await this.#gone(keys.waiting(this.#ahead))
+      const holder = await this.#gone(keys.holder, (holder) => {
+        // A predecessor that holds the lock had no waiter ahead of it.
+        this.#isFirst ||= holder.startsWith(this.#ahead)
+        return holder === value || !this.#isFirst
       })
-      if (!succeeded) continue
-      if (textOf(results.at(-1)) === id) void free(store, keys.last, id)
-      return this.#acquired(results, since)
+      if (holder === value || this.#isDequeued) return true
+      if (this.#isFirst) return false
+      const ahead = named || (await this.#findAhead())
+      if (this.#isDequeued) return true
+      if (ahead === '') this.#isFirst = true
+      else this.#ahead = ahead
     }
   }
 
-  #acquired(results: readonly OperationResult[], since: Elapsed): Acquisition {
-    if (this.#end !== null) {
-      const { store, keys, value } = this.#options
-      void free(store, keys.holder, value)
-      throw this.#end.reason
+  /**
+   * Resolves with null if another client has the lock.
+   *
+   * @param joined null unless the lock may have been handed over; then the time since the request that joined the queue
+   */
+  async #takeNext(joined: Elapsed | null): Promise<Acquisition | null> {
+    const { store, runtime, keys, id, value, ttlMs } = this.#options
+    const key = keys.holder
+    const state = [key, keys.token, keys.next(id), keys.last]
+    const isRecent = () => joined !== null && joined.ms < ttlMs / RENEWALS
+    let since = joined as Elapsed
+    let seen = isRecent() ? (await store.peek(state)).results : null
+    // After a long wait, too little of the TTL of a handover is certain, so the lock is renewed first.
+    if (seen === null || textOf(seen[0]) !== value || !isRecent()) {
+      this.throwIfGivenUp()
+      since = new Elapsed(runtime)
+      const taking = joined === null ? this.#taking : [this.#stay(key, value)]
+      const { succeeded, results } = await store.transaction({
+        if: [joined === null ? { key, absent: true } : { key, equals: value }],
+        then: [...taking, ...dequeuing(keys, id), ...this.#withdrawing, ...state.map((get) => ({ get }))],
+      })
+      this.#isDequeued = false
+      if (!succeeded) return null
+      seen = results.slice(-state.length)
     }
-    return { token: (results[0] as { number: number }).number, since }
+    this.#isFirst = true
+    if (textOf(seen[3]) === id) this.#endQueue()
+    return { token: Number(textOf(seen[1])), since, next: textOf(seen[2]) }
+  }
+
+  /** Resolves with the id of the nearest waiter ahead, by its ticket; empty if there is none. */
+  async #findAhead(): Promise<string> {
+    const { keys, id } = this.#options
+    let queue = await this.#list()
+    // A waiter with an empty entry is the first, or has not recorded its ticket yet.
+    const unplaced = queue.filter((waiter) => waiter.ahead === '' && waiter.id !== id)
+    for (const waiter of unplaced) await this.#gone(keys.waiting(waiter.id), (ahead) => ahead !== '')
+    if (unplaced.length > 0) queue = await this.#list()
+    const ahead = queue.filter(({ ticket }) => ticket < this.#ticket)
+    return ahead.sort((a, b) => b.ticket - a.ticket)[0]?.id ?? ''
+  }
+
+  /** Lists the waiters, among them all that joined before this one and still wait. A missing ticket is NaN. */
+  async #list(): Promise<{ id: string; ahead: string; ticket: number }[]> {
+    const { store, keys } = this.#options
+    const prefix = keys.waiting('')
+    const { length } = new TextEncoder().encode(prefix)
+    const values = new Map<string, string>()
+    for await (const { entries } of store.entryPages({ prefix, consistency: 'min' }))
+      for (const { key, value } of entries) values.set(prefix + latin1(key, length, key.length), latin1(value))
+    const ids = [...values.keys()].map((key) => key.slice(prefix.length)).filter((id) => /^[0-9a-f]{24}$/.test(id))
+    return ids.map((id) => ({ id, ahead: values.get(prefix + id) ?? '', ticket: Number(values.get(keys.ticket(id))) }))
+  }
+
+  /** Deletes a count of tickets that has outlasted its waiters. Resolves with false if one still waits. */
+  async #clearTickets(count: string): Promise<boolean> {
+    const { store, keys } = this.#options
+    if ((await this.#list()).length > 0) return false
+    this.throwIfGivenUp()
+    const isUnchanged = [
+      { key: keys.tickets, equals: count },
+      { key: keys.last, absent: true as const },
+    ]
+    await store.transaction({ if: isUnchanged, then: [{ delete: keys.tickets }] })
+    return true
+  }
+
+  #acquired(acquisition: Acquisition): Acquisition {
+    if (this.#end === null) return acquisition
+    const { store, keys, value } = this.#options
+    void free(store, keys.holder, value)
+    throw this.#end.reason
   }
 
   get #held(): CommandError {
@@ -131,7 +227,11 @@ export class Waiter {
 
   get #taking(): Operation[] {
     const { keys, value, ttlMs, minHoldMs } = this.#options
-    return [{ increment: keys.token }, { put: keys.holder, value, ttlMs: Math.max(ttlMs, minHoldMs) }]
+    return taking(keys, value, Math.max(ttlMs, minHoldMs))
+  }
+
+  get #withdrawing(): Operation[] {
+    return this.#request === null ? [] : [{ delete: this.#request }]
   }
 
   #stay(key: string, value: string): Operation {
@@ -141,16 +241,36 @@ export class Waiter {
   /** Renews this waiter's keys. Failures are ignored, since the next renewal follows soon. */
   #renew(): void {
     const { store, keys, id } = this.#options
-    this.#renewEntry()
+    // By now a handover would save nothing.
+    this.#renewEntry(this.#withdrawing)
+    this.#renewTickets()
     store.transaction({ if: [{ key: keys.last, equals: id }], then: [this.#stay(keys.last, id)] }).catch(() => {})
   }
 
-  /** Renews the queue entry, and records the predecessor in it. */
-  #renewEntry(): void {
+  /** Renews the queue entry, and records the predecessor and the ticket, unless the queue was empty. */
+  #renewEntry(more: readonly Operation[]): void {
+    const { store, keys, id } = this.#options
     const key = this.#mine
-    this.#options.store
-      .transaction({ if: [{ key, present: true }], then: [this.#stay(key, this.#ahead)] })
-      .catch(() => {})
+    const ticket = this.#ahead === '' ? [] : [this.#stay(keys.ticket(id), `${this.#ticket}`)]
+    const then = [this.#stay(key, this.#ahead), ...ticket, ...more]
+    const renewed = ({ succeeded }: TransactionResponse) => {
+      this.#isDequeued = !succeeded
+      if (!succeeded) this.#watch?.close()
+    }
+    store.transaction({ if: [{ key, present: true }], then }).then(renewed, () => {})
+  }
+
+  /** The count must outlast every entry, whatever the TTLs of the other waiters are. */
+  #renewTickets(): void {
+    const { store, keys } = this.#options
+    store.expire(keys.tickets, MAX_TTL_MS).catch(() => {})
+  }
+
+  /** Deletes the end of the queue if that is this waiter, and the count of tickets if no other waiter is left. */
+  #endQueue(): void {
+    const { store, keys, id } = this.#options
+    const then = [{ delete: keys.last }, ...(this.#isFirst ? [{ delete: keys.tickets }] : [])]
+    store.transaction({ if: [{ key: keys.last, equals: id }], then }).catch(() => {})
   }
 
   /** Leaves the queue. The successor then follows this waiter's predecessor. */
@@ -164,18 +284,19 @@ export class Waiter {
       const isThere = { key: keys.waiting(ahead), present: true as const }
       store.transaction({ if: [isLast, isThere], then: [this.#stay(keys.last, ahead)] }).catch(() => {})
     }
-    store.transaction({ if: [isLast], then: [{ delete: keys.last }] }).catch(() => {})
-    store.transaction({ then: [{ delete: this.#mine }] }).catch(() => {})
-    // An acquisition may be in flight, or may have succeeded with its response lost.
+    this.#endQueue()
+    store.transaction({ then: [...dequeuing(keys, id), ...this.#withdrawing] }).catch(() => {})
+    // An acquisition or a handover may be in flight, or may have succeeded unnoticed.
     void free(store, keys.holder, value)
   }
 
   /**
-   * Waits until there is no such key, and resolves with the last value that was seen; empty for none. A handover passes
-   * through here, so nothing that can report the deletion waits for a quorum read.
+   * Waits until there is no such key, or its value is `enough`, and resolves with the last value that was seen; empty
+   * for none. A handover passes through here, so nothing that can report the change waits for a quorum read.
    */
-  async #gone(key: string): Promise<string> {
+  async #gone(key: string, enough = (_value: string) => false): Promise<string> {
     this.throwIfGivenUp()
+    if (this.#isDequeued) return ''
     const { store } = this.#options
     const watch = store.watchLazily(key)
     this.#watch = watch
@@ -191,10 +312,12 @@ export class Waiter {
           if (keyBytes.length !== length) continue
           if (type === 'delete') return value
           if (valueBytes !== null) value = utf8(valueBytes)
+          if (enough(value)) return value
         }
         // This read sees the transaction that queued this waiter, so an entry ahead of it that is absent has left.
         const now = await store.get(key, { consistency: 'min' })
         if (now === null) return value
+        if (enough(now)) return now
         value ||= now
         // The replica that was read may lag behind the one that is watched, and lack a deletion from before the watch.
         stopChecking ??= checkUntilGone(this.#options, key, () => {
@@ -207,17 +330,16 @@ export class Waiter {
       watch.close()
     }
     this.throwIfGivenUp()
-    if (isGone) return value
+    if (isGone || this.#isDequeued) return value
     throw new CommandError(ErrorCode.closed, 'refused', 'the client is closed')
   }
 }
 
 /**
- * Reads the key's TTL from a quorum: now, and whenever the key is due to expire, which expires it immediately even if
+ * Reads the key's TTL from a quorum: soon, and whenever the key is due to expire, which expires it immediately even if
  * many other keys are due. Calls `onGone` if there is no such key. Returns a function that stops the checks.
  */
 function checkUntilGone({ store, runtime }: Claim, key: string, onGone: () => void): () => void {
-  let timer: Timer | undefined
   let isStopped = false
   const check = async () => {
     const leftMs = await store.ttl(key).catch(() => MIN_CHECK_MS)
@@ -225,11 +347,15 @@ function checkUntilGone({ store, runtime }: Claim, key: string, onGone: () => vo
     if (leftMs === null) return onGone()
     timer = runtime.after(Math.min(Math.max(leftMs, MIN_CHECK_MS), MAX_TIMER_MS), check)
   }
-  void check()
+  let timer = runtime.after(FIRST_CHECK_MS, check)
   return () => {
     isStopped = true
-    timer?.cancel()
+    timer.cancel()
   }
+}
+
+function numberOf(increment: OperationResult | undefined): number {
+  return (increment as { number: number }).number
 }
 
 /** The value of a get as a string; empty if there is none. */

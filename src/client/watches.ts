@@ -1,4 +1,5 @@
 import { firstAborted, onAbort, type Signals } from '../consensus/base/abort.ts'
+import type { Timer } from '../consensus/base/runtime.ts'
 import { onlyResult } from '../consensus/execution/results.ts'
 import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
 import { CommandError, ErrorCode } from '../core/base/errors.ts'
@@ -11,6 +12,9 @@ import type { ReplicaUrls } from './urls.ts'
 
 /** An idle watch gets a response every few seconds, so its connection tolerates longer silence. */
 const SILENCE_MS = 3000
+
+/** The connection outlasts its last watch by this long, because each wait for a lock is a new watch. */
+const LINGER_MS = 10_000
 
 /** The delay before failing over from a replica that is at its watch limit, since all replicas may be. */
 const BUSY_MS = 200
@@ -29,6 +33,7 @@ export class Watches {
   #failover: Failover | null = null
   readonly #open = new Set<Watch>()
   #closed = false
+  #linger: Timer | undefined
   /** Callbacks to run when a connection is established, or none will be. */
   #waiting: ((isForeign: boolean) => void)[] = []
 
@@ -39,15 +44,19 @@ export class Watches {
     this.#options = options
   }
 
-  /** @param pipeline the watch covers its later writes, and starts on its connection, which is open already */
-  watch(prefix: Bytes, options: WatchOptions, signals: Signals, pipeline?: Pipeline): Watch {
+  /**
+   * @param pipeline the watch starts on its connection, which is open already
+   * @param holds whether the watch covers the later writes of the pipeline; otherwise it starts when it is iterated
+   */
+  watch(prefix: Bytes, options: WatchOptions, signals: Signals, pipeline?: Pipeline, holds = true): Watch {
     const ask: WatchPoll = (group, isOpen, isStart) =>
       this.#ask(group, isOpen, isStart ? (pipeline?.failover.current ?? null) : null)
     const ended = () => {
       stopListening()
       this.#ended(watch)
     }
-    const watch: Watch = new Watch(prefix, options, ask, ended, pipeline && (() => pipeline.holdWrites()))
+    const hold = holds && pipeline !== undefined ? () => pipeline.holdWrites() : undefined
+    const watch: Watch = new Watch(prefix, options, ask, ended, hold)
     const isAborted = firstAborted(signals) !== undefined
     const stopListening = onAbort(signals, () => watch.close())
     if (this.#closed || isAborted) watch.close()
@@ -63,10 +72,14 @@ export class Watches {
 
   #ended(watch: Watch): void {
     this.#open.delete(watch)
-    if (this.#open.size === 0) this.#disconnect()
+    if (this.#open.size > 0) return
+    if (this.#failover?.current == null) return this.#disconnect()
+    this.#linger?.cancel()
+    this.#linger = this.#platform.after(LINGER_MS, () => this.#open.size === 0 && this.#disconnect()).unref()
   }
 
   #disconnect(): void {
+    this.#linger?.cancel()
     this.#failover?.close()
     this.#failover = null
     this.#wake()

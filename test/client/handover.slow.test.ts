@@ -7,6 +7,7 @@ import type { ReadOptions } from '../../src/client/reads.ts'
 import type { Transaction } from '../../src/store/encoding/commands.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { until } from '../support/until.ts'
+import { tapped } from './tapped-store.ts'
 
 const test = suite('the handover of a lock')
 
@@ -30,6 +31,7 @@ class CountingStore implements LeaseStore {
 
   get(key: string, options: ReadOptions) {
     const read = this.#db.get(key, options)
+    this.awaited.push(key)
     return options.consistency === 'min' ? read : this.#counted(read)
   }
 
@@ -37,9 +39,20 @@ class CountingStore implements LeaseStore {
     return this.#counted(this.#db.transaction(transaction))
   }
 
+  peek(keys: readonly string[]) {
+    return this.#db.peek(keys)
+  }
+
+  expire(key: string, ttlMs: number) {
+    return this.#counted(this.#db.expire(key, ttlMs))
+  }
+
+  entryPages(): never {
+    throw new Error('an intact queue is not listed')
+  }
+
   /** Never responds, so a handover that needed this read would hang. */
-  ttl(key: string) {
-    this.awaited.push(key)
+  ttl() {
     return new Promise<null>(() => {})
   }
 
@@ -55,7 +68,7 @@ class CountingStore implements LeaseStore {
   }
 }
 
-test('each handover in a queue takes two quorum round trips: the release and the acquisition', async () => {
+test('a handover takes one quorum round trip, or two if the holder has not waited', async () => {
   const replicas = await Replicas.open()
   const dbs = await Promise.all([0, 1, 2, 0].map((id) => connect(replicas.url(id))))
   const [first, ...others] = dbs as [Client, ...Client[]]
@@ -79,7 +92,7 @@ test('each handover in a queue takes two quorum round trips: the release and the
   const before = trips.done
   await holder.release()
   assert.equal(await Promise.all(tokens), [2, 3, 4])
-  assert.ok(tripsAtLast - before <= 2 * others.length, `${tripsAtLast - before} round trips`)
+  assert.ok(tripsAtLast - before <= 1 + others.length, `${tripsAtLast - before} round trips`)
   await Promise.all(dbs.map((db) => db.close()))
   await replicas.close()
 })
@@ -88,16 +101,14 @@ test('a waiter finds a release that precedes its watch, even if it reads from a 
   const replicas = await Replicas.open({ count: 1 })
   const db = await connect(replicas.urls)
   const holder = await db.lock('x', OPTIONS)
-  const lagging: LeaseStore = {
+  const lagging = tapped(db, {
     get: async () => 'the former holder',
-    ttl: (key) => db.ttl(key),
-    watchLazily: (prefix) => db.watchLazily(prefix),
     async transaction(transaction) {
       const response = await db.transaction(transaction)
       await holder.release()
       return response
     },
-  }
+  })
   const next = await new Leases(lagging).lock('x', { ...OPTIONS, waitMs: 20_000 })
   assert.is(next.token, 2)
   await next.release()

@@ -21,8 +21,9 @@ function leaseOf(store: LeaseStore, ttlMs: number, minHoldMs = 0, runtime = syst
     value: 'mine',
     ttlMs,
     minHoldMs,
+    acceptsHandover: false,
   }
-  return new Lease(claim, { token: 1, since: new Elapsed(runtime) }, () => {})
+  return new Lease(claim, { token: 1, since: new Elapsed(runtime), next: '' }, () => {})
 }
 
 /** A machine whose clocks and timers run at `rate` times the simulated time. */
@@ -63,9 +64,16 @@ class OneLock implements LeaseStore {
     return this.get()
   }
 
+  async expire(): Promise<boolean> {
+    return false
+  }
+
   watchLazily(): never {
     throw new Error('no waiter is expected')
   }
+
+  readonly peek = this.watchLazily
+  readonly entryPages = this.watchLazily
 }
 
 /** More than occur between the replica's response and the caller. */

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
+	"go.etcd.io/etcd/clientv3/concurrency"
 )
 
 // A connection to one server: sends a request, and returns when it has its response.
@@ -33,6 +34,7 @@ var value string
 
 var reads = flag.Int("reads", 0, "the percentage of requests that are reads; not over HTTP")
 var local = flag.Bool("local", false, "read the state of one member, instead of linearizably")
+var locks = flag.Int("locks", 0, "1 to take and release one lock instead of writing; only on etcd")
 
 func isRead() bool {
 	return rand.Intn(100) < *reads
@@ -97,6 +99,19 @@ func connectToEtcd(at string) (connection, error) {
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{at}, DialTimeout: 5 * time.Second})
 	if err != nil {
 		return nil, err
+	}
+	if *locks == 1 {
+		session, err := concurrency.NewSession(client)
+		if err != nil {
+			return nil, err
+		}
+		mutex := concurrency.NewMutex(session, "contended")
+		return func(string) error {
+			if err := mutex.Lock(context.Background()); err != nil {
+				return err
+			}
+			return mutex.Unlock(context.Background())
+		}, nil
 	}
 	var options []clientv3.OpOption
 	if *local {

@@ -18,7 +18,7 @@
  *
  * `--only` keeps the seeds that draw two binaries (`upgrades`), clients of `collections`, any `applications`, those on
  * the key-value store (`redis`), those on a `jsonMachine` (`json`), small `limits`, tiny `shares`, `regions`, a
- * `demanding` machine, `long` keys and strings, or `followers`.
+ * `demanding` machine, `long` keys and strings, `followers`, or the `waiters` of a lock.
  */
 import { parseArgs } from 'node:util'
 import { ENDS } from '../../core/protocol/explore/steps.ts'
@@ -73,6 +73,7 @@ const ENGINES: Readonly<Record<string, readonly EngineMaker[]>> = {
 const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   messages: ({ applications }) => applications?.scenarios.includes('messages') === true,
   followers: ({ applications }) => applications?.scenarios.includes('followers') === true,
+  waiters: ({ applications }) => applications?.scenarios.includes('waiters') === true,
   upgrades: ({ upgrades }) => upgrades !== undefined,
   collections: ({ strings }) => strings !== undefined,
   long: ({ strings }) => strings?.longKeyBytes !== undefined,

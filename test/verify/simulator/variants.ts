@@ -215,7 +215,8 @@ export function withApplications(options: Options): Options {
   const drawn = drawApplications(random)
   const atomic = stream(options.seed, 'atomic reads').chance(0.3) ? (['atomic'] as const) : []
   const followers = stream(options.seed, 'followers').chance(0.4) ? (['followers'] as const) : []
-  const applications = { ...drawn, scenarios: [...drawn.scenarios, ...atomic, ...followers] }
+  const waiters = stream(options.seed, 'waiters').chance(0.2) ? (['waiters'] as const) : []
+  const applications = { ...drawn, scenarios: [...drawn.scenarios, ...atomic, ...followers, ...waiters] }
   return mostlyAvailable({ ...options, strings: few, applications }, random)
 }
 

@@ -59,6 +59,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),
   leases: withScenario('leases'),
+  waiters: (drawn) => withScenario('waiters')({ ...drawn, durationMs: 5 * DURATION_MS }),
   messages: ({ seed }) => publishing(seed),
   local: withScenario('local'),
   followers: withScenario('followers'),

@@ -125,9 +125,19 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: ' + 5 * EARLY_MS - ',
   }),
   mutant('application: the next holder of a lock gets the same token', 'leases', {
-    file: 'client/waiter.ts',
+    file: 'client/lease.ts',
     from: '{ increment: keys.token }',
     to: '{ increment: keys.token, by: 0 }',
+  }),
+  mutant('application: a waiter whose chain of predecessors breaks is the first', 'waiters', {
+    file: 'client/waiter.ts',
+    from: 'named || (await this.#findAhead())',
+    to: 'named',
+  }),
+  mutant('application: a holder hands over a lock that it has lost', 'waiters', {
+    file: 'client/lease.ts',
+    from: '        { key: keys.holder, equals: value },\n        { key: keys.waiting(next), equals: id },\n',
+    to: '',
   }),
   mutant('application: a timer stays after it has fired', 'timers', {
     file: 'store/json/timer-table.ts',

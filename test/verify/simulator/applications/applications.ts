@@ -19,6 +19,7 @@ import { Servers } from './servers.ts'
 import { countProposals, countRepeatedReads, countResponses } from './stream-events.ts'
 import { Timers } from './timers.ts'
 import { Transactions } from './transactions.ts'
+import { Waiters } from './waiters.ts'
 import { WakeUps } from './wake-ups.ts'
 import { WriteOrder } from './write-order.ts'
 
@@ -30,6 +31,7 @@ export type ScenarioName =
   | 'transactions'
   | 'queues'
   | 'leases'
+  | 'waiters'
   | 'local'
   | 'messages'
   | 'timers'
@@ -83,6 +85,7 @@ export class Applications {
       transactions: new Transactions(),
       queues: this.#queues,
       leases: new Leases(),
+      waiters: new Waiters(world, this.#servers),
       local,
       messages: new Messages(world),
       timers: new Timers(world),

@@ -31,7 +31,7 @@ const RESTARTS = 0.005
 const CATCH_UP_MS = 60_000
 
 /** One start of a follower, and what it has shown to its clients. */
-class FollowerRun {
+export class FollowerRun {
   readonly host: Host
   readonly follower: Follower
   readonly calls: LocalCalls

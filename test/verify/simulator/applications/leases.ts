@@ -19,7 +19,8 @@ export class Leases implements Scenario {
     const lease = await client.host.attempt('lock', db.lock(NAME, { ttlMs: TTL_MS, waitMs }))
     // A response may come so late that the lock is lost already.
     if (lease instanceof CommandError || !lease.held) return
-    this.#took(lease)
+    assertFollows(lease, this.#last)
+    this.#last = lease
     world.counters.add('library locks taken')
     if (random.chance(0.15)) {
       process.pause()
@@ -29,13 +30,12 @@ export class Leases implements Scenario {
     if (!lease.held) world.counters.add('library locks lost')
     await lease.release()
   }
+}
 
-  #took(lease: Lease): void {
-    const last = this.#last
-    this.#last = lease
-    if (last === null) return
-    const tokens = `tokens ${last.token} and ${lease.token}`
-    if (last.held) throw new Violation('Locks', `${NAME} has two holders, with ${tokens}`)
-    if (lease.token <= last.token) throw new Violation('Locks', `successive holders of ${NAME} have ${tokens}`)
-  }
+/** Checks a lease that was just acquired against the previous one of its lock. */
+export function assertFollows(lease: Lease, last: Lease | null): void {
+  if (last === null) return
+  const tokens = `tokens ${last.token} and ${lease.token}`
+  if (last.held) throw new Violation('Locks', `${lease.name} has two holders, with ${tokens}`)
+  if (lease.token <= last.token) throw new Violation('Locks', `successive holders of ${lease.name} have ${tokens}`)
 }

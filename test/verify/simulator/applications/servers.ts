@@ -86,34 +86,37 @@ export class Servers {
     this.#accept(wire, () => this.redis?.accept(Object.assign(socket, addresses)))
   }
 
-  /** Accepts a WebSocket of the client library. Each piece of data is one message. */
+  /** Accepts a WebSocket of the client library. */
   acceptLibrary(wire: Wire): void {
-    this.#accept(wire, () => {
-      let isOpen = true
-      const close = () => {
-        isOpen = false
-        end.close()
-      }
-      const closed = () => {
-        if (isOpen) events.closed('')
-        close()
-      }
-      const end = wire.server({ data: (bytes) => isOpen && events.message(bytes, true), end: closed, reset: closed })
-      const events = this.webSockets.opened({
-        remoteAddress: '127.0.0.1',
-        bufferedBytes: 0,
-        send: (message) => end.send(message as Uint8Array),
-        markAuthenticated: () => {},
-        end: close,
-        close,
-      })
-    })
+    this.#accept(wire, () => serveLibrary(this.webSockets, wire))
   }
 
   #accept(wire: Wire, accept: () => void): void {
     this.#wires.add(wire)
     this.#run.process.run(accept)
   }
+}
+
+/** Serves a WebSocket of the client library. Each piece of data is one message. */
+export function serveLibrary(webSockets: ClientWebSockets, wire: Wire): void {
+  let isOpen = true
+  const close = () => {
+    isOpen = false
+    end.close()
+  }
+  const closed = () => {
+    if (isOpen) events.closed('')
+    close()
+  }
+  const end = wire.server({ data: (bytes) => isOpen && events.message(bytes, true), end: closed, reset: closed })
+  const events = webSockets.opened({
+    remoteAddress: '127.0.0.1',
+    bufferedBytes: 0,
+    send: (message) => end.send(message as Uint8Array),
+    markAuthenticated: () => {},
+    end: close,
+    close,
+  })
 }
 
 /** Hides the users of a store from the servers: passwords are hashed on other threads, which no seed controls. */

@@ -1,6 +1,13 @@
 import type { Socket } from '../../../../src/client/socket.ts'
 import { urlOf } from '../../../support/clusters/members.ts'
 import type { Host } from './host.ts'
+import type { Wire } from './wire.ts'
+
+/** A new connection, and the process that accepts it. */
+export interface Dialled {
+  readonly wire: Wire
+  readonly servers: { acceptLibrary(wire: Wire): void }
+}
 
 /** Observes a socket. */
 export interface Tap {
@@ -9,10 +16,14 @@ export interface Tap {
   closed?(): void
 }
 
-/** Opens a WebSocket from a host to the client port at a URL. */
-export function openSocket(host: Host, url: string, tap: Tap = {}): Socket {
+/** Opens a WebSocket from a host to the client port at a URL, which is that of a member unless `dialled` is given. */
+export function openSocket(
+  host: Host,
+  url: string,
+  tap: Tap = {},
+  dialled: Dialled | null = host.dial(host.world.replicas.findLast(({ address, up }) => up && urlOf(address) === url)),
+): Socket {
   const { world, process, name } = host
-  const dialled = host.dial(world.replicas.findLast(({ address, up }) => up && urlOf(address) === url))
   world.happened('connects', name, url)
   let isOpen = true
   const close = () => {

@@ -205,6 +205,16 @@ export const APPLICATIONS: readonly Scenario[] = [
     reaches: ['library locks taken', 'library locks lost'],
   },
   {
+    name: 'contenders for a lock give up, pause and die',
+    options: running({ scenarios: ['waiters'], redis: 0, library: 2, thinkMs: 10 }, { durationMs: 8000 }),
+    reaches: [
+      'locks handed over',
+      'lock queues listed',
+      'queued locks taken at a member',
+      'lock contenders that give up',
+    ],
+  },
+  {
     name: 'applications call a jsonMachine',
     options: running({ scenarios: ['writes', 'transactions'], redis: 1 }, { machine: 'json', durationMs: 1000 }),
     reaches: ['calls of a jsonMachine', 'calls on an expired key', 'calls that keep a TTL'],

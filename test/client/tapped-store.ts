@@ -1,0 +1,6 @@
+import type { LeaseStore } from '../../src/client/lease.ts'
+
+/** A client as locks see it, with some methods replaced. */
+export function tapped(db: LeaseStore, replaced: Partial<LeaseStore>): LeaseStore {
+  return new Proxy(db, { get: (_, name: keyof LeaseStore) => replaced[name] ?? db[name].bind(db) })
+}
