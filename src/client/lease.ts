@@ -7,6 +7,7 @@ import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import type { TransactionResponse } from '../store/encoding/calls.ts'
 import type { Operation, Transaction } from '../store/encoding/commands.ts'
 import type { EntriesPage, KeysOptions, ReadOptions } from './reads.ts'
+import { keepRenewing } from './renewals.ts'
 
 /**
  * A stopwatch that errs on the high side. The monotonic clock stops while some machines sleep, and the wall clock may
@@ -34,10 +35,11 @@ export function keyOf(kind: 'locks' | 'leaders' | 'limits', name: string): strin
   throw new EpaxosError(ErrorCode.badCommand, `invalid name: must be a string, got ${typeof name}`)
 }
 
-/** The part of the client that locks use. */
+/** The part of the client that locks and ephemeral keys use. */
 export interface LeaseStore {
   get(key: string, options: ReadOptions): Promise<string | null>
   ttl(key: string): Promise<number | null>
+  execute(command: Uint8Array): Promise<Uint8Array>
   expire(key: string, ttlMs: number): Promise<boolean>
   entryPages(options: KeysOptions): AsyncIterable<EntriesPage>
   transaction(transaction: Transaction): Promise<TransactionResponse>
@@ -55,9 +57,6 @@ const EARLY_MS = 200
  * daemon may slew it by 10 %, which the client cannot detect, and it drifts by 0.1 % (docs/consistency.md, Locks).
  */
 const DRIFT = 0.101
-
-/** With this many renewals per TTL, each has about 70 % of the TTL to succeed. */
-export const RENEWALS = 5
 
 export const MAX_TTL_MS = 86_400_000
 
@@ -143,7 +142,7 @@ export class Lease {
   readonly #age: Elapsed | null
   #since: Elapsed
   #released: Promise<void> | null = null
-  #renewal: Timer
+  readonly #stopRenewals: () => void
   #expiry: Timer
 
   constructor(claim: Claim, { token, since, next }: Acquisition, ended: (lease: Lease) => void) {
@@ -156,7 +155,7 @@ export class Lease {
     this.#age = this.leftMs > 0 ? new Elapsed(claim.runtime) : null
     this.signal = withAbortCheck(this.#loss.signal, () => this.#checkExpiry())
     this.#expiry = this.#untilExpiry()
-    this.#renewal = claim.runtime.after(Math.max(claim.ttlMs / RENEWALS - since.ms, 0), () => this.#renew())
+    this.#stopRenewals = keepRenewing(claim.runtime, claim.ttlMs, since.ms, () => this.#renew())
   }
 
   /** Whether this client certainly holds the lock right now. */
@@ -213,29 +212,21 @@ export class Lease {
     const { store, runtime, keys, value, ttlMs } = this.#claim
     const key = keys.holder
     const since = new Elapsed(runtime)
-    // Schedule the next renewal now, because this response may never arrive.
-    this.#renewal = runtime.after(ttlMs / RENEWALS, () => this.#renew())
-    try {
-      const { succeeded } = await store.transaction({
-        if: [{ key, equals: value }],
-        then: [{ put: key, value, ttlMs: Math.max(ttlMs, this.#minHoldLeftMs) }],
-      })
-      // A late response does not revive a lost lock.
-      if (!this.held) return
-      if (!succeeded) return this.lose('was revoked')
-      if (since.ms > this.#since.ms) return
-      this.#since = since
-      this.#expiry.cancel()
-      this.#expiry = this.#untilExpiry()
-    } catch {
-      if (!this.held) return
-      this.#renewal.cancel()
-      this.#renewal = runtime.after(ttlMs / 20, () => this.#renew())
-    }
+    const { succeeded } = await store.transaction({
+      if: [{ key, equals: value }],
+      then: [{ put: key, value, ttlMs: Math.max(ttlMs, this.#minHoldLeftMs) }],
+    })
+    // A late response does not revive a lost lock.
+    if (!this.held) return
+    if (!succeeded) return this.lose('was revoked')
+    if (since.ms > this.#since.ms) return
+    this.#since = since
+    this.#expiry.cancel()
+    this.#expiry = this.#untilExpiry()
   }
 
   async #end(): Promise<void> {
-    this.#renewal.cancel()
+    this.#stopRenewals()
     this.#expiry.cancel()
     this.#ended(this)
     const { store, keys, value } = this.#claim

@@ -4,6 +4,8 @@ import { closingOnReturn, type Watch } from '../consensus/execution/watch.ts'
 import { hexOf } from '../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import { utf8 } from '../store/encoding/calls.ts'
+import { type Bytes, valueBytes } from '../store/encoding/commands.ts'
+import { Ephemeral, type EphemeralOptions } from './ephemeral.ts'
 import { type Claim, Lease, type LeaseKeys, type LeaseStore, leaseKeys, MAX_TTL_MS } from './lease.ts'
 import { type Platform, systemPlatform } from './platform.ts'
 import { Waiter } from './waiter.ts'
@@ -54,6 +56,7 @@ export class Leadership extends Lease {
 
 const LOCK_OPTIONS = ['ttlMs', 'waitMs', 'signal']
 
+const DEFAULT_TTL_MS = 10_000
 const MIN_TTL_MS = 1000
 /** The maximum delay of a timer. */
 const MAX_WAIT_MS = 2 ** 31 - 1
@@ -61,11 +64,11 @@ const MAX_WAIT_MS = 2 ** 31 - 1
 /** The length of a holder's random id, in characters. */
 const ID_LENGTH = 24
 
-/** The locks and leaderships of one client. */
+/** The locks, leaderships and ephemeral keys of one client. */
 export class Leases {
   readonly #store: LeaseStore
   readonly #platform: Platform
-  readonly #held = new Set<Lease>()
+  readonly #held = new Set<Lease | Ephemeral>()
   readonly #waiters = new Set<Waiter>()
 
   constructor(store: LeaseStore, platform: Platform = systemPlatform) {
@@ -81,6 +84,28 @@ export class Leases {
   async elect(name: string, options: ElectOptions, signals = NO_SIGNALS): Promise<Leadership> {
     built(() => assertNames('a candidate', options, ['value', ...LOCK_OPTIONS]))
     return this.#take(leaseKeys('leaders', name), name, options, signals, options.value ?? '', Leadership)
+  }
+
+  /** @param view a view of the client with the signals that abort the call */
+  async ephemeral(key: string, given: Bytes, options: EphemeralOptions, view: LeaseStore): Promise<Ephemeral> {
+    built(() => assertNames('an ephemeral key', options, ['ttlMs', 'onRestored']))
+    const { ttlMs = DEFAULT_TTL_MS, onRestored = () => {} } = options
+    checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS)
+    checkType('key', key, 'string')
+    checkType('onRestored', onRestored, 'function')
+    const value = built(() => new Uint8Array(valueBytes(given)))
+    const [store, runtime, keys] = [this.#store, this.#platform, leaseKeys('locks', `${key}/ephemeral`)]
+    const registration = { store, runtime, key, value, keys, id: this.#newId(), ttlMs, onRestored }
+    const entry: Ephemeral = new Ephemeral(registration, () => this.#held.delete(entry))
+    this.#held.add(entry)
+    try {
+      await entry.start(view)
+    } catch (error) {
+      // The key may have been put.
+      void entry.release()
+      throw error
+    }
+    return entry
   }
 
   /** @param store a view of the client with the signals that end the iteration */
@@ -110,7 +135,7 @@ export class Leases {
     }
   }
 
-  /** Cancels all waiters and releases all locks, without waiting for the responses. */
+  /** Cancels all waiters and releases all locks and keys, without waiting for the responses. */
   close(): void {
     for (const waiter of this.#waiters) {
       waiter.close(new CommandError(ErrorCode.closed, 'refused', 'the client is closed'))
@@ -118,10 +143,14 @@ export class Leases {
     for (const lease of this.#held) lease.lose('was released: the client is closed')
   }
 
+  #newId(): string {
+    return hexOf(this.#platform.randomBytes(ID_LENGTH / 2))
+  }
+
   async #take<Kind extends Lease>(
     keys: LeaseKeys,
     name: string,
-    { ttlMs = 10_000, waitMs, signal, minHoldMs = 0 }: LockOptions,
+    { ttlMs = DEFAULT_TTL_MS, waitMs, signal, minHoldMs = 0 }: LockOptions,
     others: Signals,
     shown: string,
     Kind: new (...args: ConstructorParameters<typeof Lease>) => Kind,
@@ -132,7 +161,7 @@ export class Leases {
     const signals = signal === undefined ? others : including(others, signal)
     const aborted = firstAborted(signals)
     if (aborted !== undefined) throw abortedBy(aborted, 'refused')
-    const id = hexOf(this.#platform.randomBytes(ID_LENGTH / 2))
+    const id = this.#newId()
     const value = `${id}${shown}`
     // The waiter may be dead: `leaders()` must not name it, and it must not hold for longer than its TTL.
     const acceptsHandover = Kind === Lease && minHoldMs === 0
@@ -164,6 +193,11 @@ export class Leases {
       acquire().then(resolve, reject)
     })
   }
+}
+
+function checkType(field: string, value: unknown, type: string): void {
+  if (typeof value === type) return
+  throw new CommandError(ErrorCode.badCommand, 'refused', `invalid ${field}: must be a ${type}, got ${typeof value}`)
 }
 
 function checkMs(field: string, value: number, min: number, max: number): void {

@@ -4,7 +4,8 @@ import { latin1 } from '../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import { type OperationResult, type TransactionResponse, utf8 } from '../store/encoding/calls.ts'
 import type { Operation } from '../store/encoding/commands.ts'
-import { type Acquisition, type Claim, dequeuing, Elapsed, free, MAX_TTL_MS, RENEWALS, taking } from './lease.ts'
+import { type Acquisition, type Claim, dequeuing, Elapsed, free, MAX_TTL_MS, taking } from './lease.ts'
+import { RENEWALS } from './renewals.ts'
 
 /** The minimum interval between two checks of an expiring key. */
 const MIN_CHECK_MS = 100

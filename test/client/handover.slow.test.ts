@@ -47,6 +47,10 @@ class CountingStore implements LeaseStore {
     return this.#counted(this.#db.expire(key, ttlMs))
   }
 
+  execute(command: Uint8Array) {
+    return this.#counted(this.#db.execute(command))
+  }
+
   entryPages(): never {
     throw new Error('an intact queue is not listed')
   }

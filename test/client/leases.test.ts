@@ -72,6 +72,7 @@ class OneLock implements LeaseStore {
     throw new Error('no waiter is expected')
   }
 
+  readonly execute = this.watchLazily
   readonly peek = this.watchLazily
   readonly entryPages = this.watchLazily
 }

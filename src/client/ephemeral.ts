@@ -1,0 +1,144 @@
+/// <reference lib="esnext.disposable" preserve="true" />
+
+import type { Runtime } from '../consensus/base/runtime.ts'
+import { equalBytes } from '../core/base/bytes.ts'
+import { type CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
+import { utf8 } from '../store/encoding/calls.ts'
+import { failureOf, ResultOutcome, readTransactionResult } from '../store/encoding/command-results.ts'
+import { type Condition, type Operation, putCommand, sequenceCommand } from '../store/encoding/commands.ts'
+import { expireCommand } from '../store/encoding/string-commands.ts'
+import { Elapsed, free, type LeaseKeys, type LeaseStore, taking } from './lease.ts'
+import { keepRenewing } from './renewals.ts'
+
+export interface EphemeralOptions {
+  /**
+   * The longest that the key outlives this process, in ms. From 1,000 to 86,400,000; default 10,000. It is renewed
+   * every fifth of its TTL.
+   */
+  readonly ttlMs?: number
+  /** Called each time that the key was missing, as after an outage, and has been put back. */
+  readonly onRestored?: () => void
+}
+
+/** What an {@link Ephemeral} is made of. */
+export interface Registration extends Required<EphemeralOptions> {
+  readonly store: LeaseStore
+  readonly runtime: Runtime
+  readonly key: string
+  readonly value: Uint8Array
+  /**
+   * The holder has the id of the owner, and expires with the key. The token outlasts both, so that after an outage only
+   * the latest owner puts the key back.
+   */
+  readonly keys: LeaseKeys
+  readonly id: string
+}
+
+/** A key that exists while this client renews it. Unlike a lock, it excludes no other client: the newer owner wins. */
+export class Ephemeral {
+  readonly key: string
+  /**
+   * Aborts with an `EpaxosError` of code `lost` when this client notices that the key has a newer owner or another
+   * value, or when the client is closed. The key is then no longer renewed. An outage does not abort it.
+   */
+  readonly signal: AbortSignal
+  readonly #registration: Registration
+  readonly #ended: () => void
+  readonly #loss = new AbortController()
+  #token = 0
+  #isMissing = false
+  #released: Promise<void> | null = null
+  #stopRenewals = () => {}
+
+  constructor(registration: Registration, ended: () => void) {
+    this.key = registration.key
+    this.signal = this.#loss.signal
+    this.#registration = registration
+    this.#ended = ended
+  }
+
+  /** @internal Puts the key through `view`, whose signals abort only this call. */
+  async start(view: LeaseStore): Promise<void> {
+    const { runtime, keys, id, ttlMs } = this.#registration
+    const since = new Elapsed(runtime)
+    const { results } = await view.transaction({ then: [...taking(keys, id, ttlMs), this.#put] })
+    this.#token = (results[0] as { number: number }).number
+    if (this.#released === null) this.#stopRenewals = keepRenewing(runtime, ttlMs, since.ms, () => this.#renew())
+  }
+
+  /** Deletes the key, unless it has a newer owner. If no replica responds, the key expires after its TTL. */
+  release(): Promise<void> {
+    this.#released ??= this.#end()
+    return this.#released
+  }
+
+  /** For `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release()
+  }
+
+  /** @internal Releases the key, and aborts {@link signal}. */
+  lose(why: string): void {
+    if (this.#released !== null) return
+    void this.release()
+    this.#loss.abort(new EpaxosError(ErrorCode.lost, `${this.key} ${why}`))
+  }
+
+  get #put(): Operation {
+    const { key, value, ttlMs } = this.#registration
+    return { put: key, value, ttlMs }
+  }
+
+  get #isMine(): Condition[] {
+    const { keys, id, key, value } = this.#registration
+    return [conditionOf(keys.holder, id), conditionOf(key, value)]
+  }
+
+  async #renew(): Promise<void> {
+    const { store, keys, id, key, ttlMs, onRestored } = this.#registration
+    // In a sequence, a new TTL of a key that has one wakes no watch.
+    const renewal = [putCommand(keys.holder, id, ttlMs), expireCommand(key, { inMs: ttlMs }, 'some')]
+    const { outcome, results } = readTransactionResult(await store.execute(sequenceCommand(renewal, this.#isMine)))
+    const failure = failureOf(outcome)
+    if (failure !== null) throw failure
+    const isRenewed = results[1]?.outcome === ResultOutcome.done
+    if (!(isRenewed || (await this.#restore())) || !this.#isMissing || this.#released !== null) return
+    this.#isMissing = false
+    // An exception of the application must not count as a failed renewal.
+    queueMicrotask(onRestored)
+  }
+
+  /** Puts the key back, unless another client has taken it. Resolves with whether it did. */
+  async #restore(): Promise<boolean> {
+    const { store, keys, id, key, value, ttlMs } = this.#registration
+    const names = [keys.holder, keys.token, key]
+    const read = await store
+      .transaction({ then: names.map((get) => ({ get })) })
+      .catch((error: CommandError) => (error.code === ErrorCode.wrongType ? null : Promise.reject(error)))
+    const seen = (read?.results ?? []).map((result) => (result as { value: Uint8Array | null }).value)
+    const [holder, token, present] = seen
+    // The token of a key that has expired may have been deleted as unused.
+    const isLatest = holder ? utf8(holder) === id : !token || Number(utf8(token)) === this.#token
+    const isReplaced = present && !equalBytes(present, 0, present.length, value, 0, value.length)
+    if (read === null || !isLatest || isReplaced) this.lose('was taken over')
+    if (this.#released !== null) return false
+    this.#isMissing ||= present === null
+    const { succeeded } = await store.transaction({
+      if: names.map((name, at) => conditionOf(name, seen[at] ?? null)),
+      then: [{ put: keys.holder, value: id, ttlMs }, this.#put],
+    })
+    return succeeded
+  }
+
+  async #end(): Promise<void> {
+    const { store, keys, id, key } = this.#registration
+    this.#stopRenewals()
+    this.#ended()
+    const deleting = store.transaction({ if: this.#isMine, then: [{ delete: key }] }).catch(() => {})
+    await Promise.all([deleting, free(store, keys.holder, id)])
+  }
+}
+
+function conditionOf(key: string, value: string | Uint8Array | null): Condition {
+  return value === null ? { key, absent: true } : { key, equals: value }
+}
