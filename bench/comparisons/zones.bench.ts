@@ -1,6 +1,6 @@
 /**
  * Measures the most common deployment beside etcd: three members that are 1 ms apart, as in the availability zones of
- * one region, at fixed rates. `npm run bench -- zones` takes nine minutes, and works only on Linux.
+ * one region, at fixed rates. `npm run bench -- zones` takes eleven minutes, and works only on Linux.
  */
 import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -25,6 +25,9 @@ const LOADS = [
 /** The rate and the duration of each phase in which an event is measured, and the duration of a burst or a lull. */
 const EVENTS = { rate: 200, seconds: 8, longSeconds: 25 }
 
+/** The rate and the duration of the load that a new cluster gets as soon as it is ready. */
+const FIRST_MINUTE = { rate: 1000, seconds: 60 }
+
 const FULL = { runs: 3, seconds: 3 }
 const SMOKE = { runs: 1, seconds: 0.3 }
 
@@ -43,13 +46,14 @@ await runPart('zones', measure, [
   `Relays add ${ROUND_TRIP_MS} ms to each round trip between the members. Requests arrive at random times, on ` +
     `${CONNECTIONS} connections to all members: the Redis port, or etcd's Go client. Local reads use ` +
     "`READONLY`, or etcd's serializable reads; the others are linearizable.",
-  `Each cluster first gets ${WARM_WRITES.toLocaleString('en')} writes. Then the clusters take turns. Each figure is ` +
-    `the median of ${FULL.runs} runs of ${FULL.seconds} s, after one for warm-up.`,
+  `Each cluster is first warmed up by ${WARM_WRITES.toLocaleString('en')} writes. Then the clusters take turns. ` +
+    `Each figure is the median of ${FULL.runs} runs of ${FULL.seconds} s, after one for warm-up.`,
   "The CPU time of a member is a percentage of one core; etcd's first member is its leader. How busy the cores are " +
     'includes the clients, the relays and the idle clusters.',
   `Events: a new cluster runs alone, once. Each phase lasts ${EVENTS.seconds} s: after its start, with its first ` +
     `checkpoint, its first scrape and its first reads, after a burst, and after a lull of ${EVENTS.longSeconds} s.`,
-  ...(HAS_UWS ? [] : ['uWebSockets.js could not be loaded.']),
+  'First minute: another new cluster runs alone with default settings, and gets its writes as soon as it is ready. ' +
+    'On few cores, the warm-up of epaxos has not finished by then.',
 ])
 
 async function measure({ smoke, steps }: Run): Promise<Tables> {
@@ -83,14 +87,19 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       })),
     ]),
   )
-  const events: Row[] = []
+  const [events, firstMinute]: [Row[], Row[]] = [[], []]
   for (const variant of variants.filter(({ flags }) => flags === '')) {
     console.error(`events: ${variant.system}`)
     await withClusters([variant], relay, async ([cluster]) => {
       events.push(...(await measureEvents(cluster as Cluster, smoke ? 0.03 : 1)))
     })
+    await withClusters([variant], relay, async ([cluster]) => {
+      const load = { rate: FIRST_MINUTE.rate, readsPercent: 0, reads: 'linearizable' }
+      const figures = await measureLoad(cluster as Cluster, load, smoke ? seconds : FIRST_MINUTE.seconds)
+      firstMinute.push({ system: variant.system, rate: load.rate, ...figures })
+    })
   }
-  return { loads: table.rows, events, missing }
+  return { loads: table.rows, events, firstMinute, missing }
 }
 
 /** Follows a new cluster through the ordinary events that can spoil its tail latency. `scale` shortens all times. */

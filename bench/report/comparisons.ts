@@ -59,7 +59,7 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
       compare(`Pause of writes elsewhere when ${pauses[0]?.frozen} hangs`, pauses, 'pauseMs', 'ms', true),
     ]
   },
-  zones: ({ loads = [], events = [] }) => [
+  zones: ({ loads = [], events = [], firstMinute = [] }) => [
     ...where(loads, { system: 'epaxos' }).flatMap((ours) => {
       const { flags, rate = 0, readsPercent = 0, reads = null } = ours
       const rows = [ours, ...where(loads, { system: 'etcd', rate, readsPercent, reads })]
@@ -78,6 +78,12 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
         compare(`${what}, CPU of each member`, members, 'cpu', '%'),
       ]
     }),
+    ...where(firstMinute, { system: 'epaxos' }).flatMap(({ rate }) =>
+      Object.entries(STATISTICS).map(([column, name]) => {
+        const what = `Members 1 ms apart, ${numberText(Number(rate))} writes/s, ${name} in a new cluster's first minute`
+        return withBusyCores(compare(what, firstMinute, column, 'ms', column === 'p50Ms'), firstMinute)
+      }),
+    ),
     ...where(events, { system: 'epaxos' }).map(({ event = null, rate }) =>
       compare(
         `Members 1 ms apart, ${rate} requests/s, p99 ${EVENTS[String(event)] ?? event}`,

@@ -42,6 +42,7 @@ export function documentsOf(results: readonly PartResult[]): Map<string, string>
       table(headline.flatMap(summaryOf).map(rowOf)),
       wrapped(
         `${origin} Servers and clients shared ${machine.cores} cores of ${machine.cpu}. ` +
+          'Speeds are those of warm processes, unless a row says otherwise. ' +
           '[Benchmarks](docs/benchmarks.md) has all figures, with their workloads and commands.',
       ),
     ],

@@ -42,6 +42,16 @@ test('the summary has at most ten rows, and the worst loss of a part is one of t
   assert.equal([unitsFor(3, 2), unitsFor(2, 3), unitsFor(1, 1)], [['MB'], ['bytes'], []])
 })
 
+test('the README has the first minute of a new cluster beside the warm figure', () => {
+  const row = (system: string, p50Ms: number) => ({ system, rate: 1000, p50Ms, p99Ms: 90, busyPercent: 80 })
+  const firstMinute = [row('epaxos', 11), row('etcd', 12)]
+  const changed = results.map((result) => ({ ...result, tables: { ...result.tables, firstMinute } }))
+  assert.match(
+    documentsOf(changed).get('README.md') as string,
+    /1,000 writes\/s, median \|.*\n.*median in a new cluster's first minute \| 11 ms, cores 80 % busy \| 12 ms/,
+  )
+})
+
 test('the README takes the price of a job from the results', () => {
   const jobs = [
     { system: 'epaxos', completedPerSecond: 10, cpuMicrosPerJob: 700 },

@@ -76,6 +76,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
   zones: {
     loads: ['system', 'flags', 'readsPercent', 'rate', 'reads', ...ZONE_FIGURES],
     events: ['system', 'event', 'rate', ...ZONE_FIGURES],
+    firstMinute: ['system', 'rate', ...ZONE_FIGURES],
   },
   density: { memory: ['system', 'dataMb', 'emptyMb', 'anonymousPerByte', 'residentPerByte'] },
   traffic: { traffic: ['system', 'sites', 'idleMbPerHour', 'bytesPerWrite'] },
