@@ -19,7 +19,7 @@ export interface Space {
 
 export interface SpaceWatchOptions extends PartOptions {
   readonly space: Space
-  /** Space is checked less often while nothing is written. */
+  /** Space is checked less often while little is written. */
   readonly journal: Pick<JournalWriter, 'bytes'>
   /** Called with each check, to look for deleted files in the background. */
   readonly checkFiles: () => void
@@ -30,6 +30,10 @@ export interface SpaceWatchOptions extends PartOptions {
 /** The check intervals are short enough that the reserve cannot fill up between two checks. */
 const CHECK_MS = 200
 const LOW_SPACE_CHECK_MS = 25
+
+/** The interval until this part of the reserve is written: 256 KiB on a large disk. */
+const SLOW_CHECK_MS = 1000
+const SLOW_PART = 1 / 256
 
 /** The interval while nothing is written. The first write shortens it again. */
 const IDLE_CHECK_MS = 2000
@@ -60,14 +64,17 @@ export class SpaceWatch implements TurnPart {
     this.#checkEvery(this.#pauseMs)
   }
 
-  /** Shortens the interval when writes resume after an idle period. */
+  /** Shortens the interval as soon as enough has been written since the last check. */
   poll(): void {
-    if (this.#stop !== null && this.#everyMs === IDLE_CHECK_MS) this.#adjust()
+    if (this.#stop !== null && this.#everyMs > this.#pauseMs) this.#adjust()
   }
 
   get #pauseMs(): number {
     if (this.#nearlyFull) return LOW_SPACE_CHECK_MS
-    return this.#options.journal.bytes === this.#writtenBytes ? IDLE_CHECK_MS : CHECK_MS
+    const { journal, space } = this.#options
+    const bytes = journal.bytes - this.#writtenBytes
+    if (bytes === 0) return IDLE_CHECK_MS
+    return bytes < SLOW_PART * space.fullBytes ? SLOW_CHECK_MS : CHECK_MS
   }
 
   #adjust(): void {
