@@ -167,6 +167,9 @@ export class Context {
   #sumsMs = 0
   /** When the open instances are next checked. */
   nextCheckMs = 0
+  /** When the calm state ends (calm.ts), in ms, or 0 if it has ended; and the bytes of batches that it still allows. */
+  calmUntilMs = 0
+  calmBytes = 0
   /** When the reach of each row is next updated from its highest slot. */
   followMs = 0
   /** The highest own slot in use. */
@@ -262,7 +265,9 @@ export class Context {
   mention(deps: Vector): void {
     for (let r = 0; r < deps.length; r++) {
       const row = this.rows[r] as Row
-      if ((deps[r] as number) > row.highest) row.highest = deps[r] as number
+      if ((deps[r] as number) <= row.highest) continue
+      row.highest = deps[r] as number
+      this.calmUntilMs = 0
     }
   }
 

@@ -2,13 +2,22 @@ import type { InstanceId, Vector } from '../engine/engine.ts'
 import { withoutRepeatedReads } from '../engine/footprint.ts'
 import { onAccept, onAcceptOk } from './accept.ts'
 import { assert } from './assert.ts'
+import { CALM_BYTES, isOrdinary } from './calm.ts'
 import { onCommit } from './commit.ts'
 import { Context, type CoreOptions } from './context.ts'
 import { countVotes } from './divergence.ts'
 import { type Backlog, type Lag, truncate } from './floor.ts'
 import { isIdle, onHeartbeat, sendHeartbeats, suspect } from './heartbeat.ts'
 import { type Instance, type InstanceOutcome, outcomeBytes } from './instance.ts'
-import { checkOpenInstances, onAsk, onNack, onPeerDown, onTryRecover, retryAfterReconnect } from './liveness.ts'
+import {
+  checkOpenInstances,
+  expireTimeouts,
+  onAsk,
+  onNack,
+  onPeerDown,
+  onTryRecover,
+  retryAfterReconnect,
+} from './liveness.ts'
 import {
   type Batch,
   type BatchFootprint,
@@ -298,7 +307,7 @@ export class Core extends Context {
    * quorum.
    */
   read(reads: readonly Read[]): void {
-    this.#mayRead()
+    this.#beforeRead()
     beginReads(this, reads)
   }
 
@@ -307,7 +316,7 @@ export class Core extends Context {
    * may miss writes that other replicas have acknowledged.
    */
   readUpTo(read: Read, upTo: Vector): void {
-    this.#mayRead()
+    this.#beforeRead()
     settle(this, read, upTo)
   }
 
@@ -316,9 +325,10 @@ export class Core extends Context {
     return countUnwritten(this, reads, executed)
   }
 
-  #mayRead(): void {
+  #beforeRead(): void {
     assert(this.#started, 'nothing is read before the journal is replayed')
     assert(this.bootstrapped, 'nothing is read before bootstrap')
+    this.calmUntilMs = 0
   }
 
   receive(from: number, message: Message): void {
@@ -331,6 +341,7 @@ export class Core extends Context {
       retryAfterReconnect(this)
     }
     peer.lastReceivedMs = this.nowMs
+    if (this.calmUntilMs > 0 && !isOrdinary(message)) this.calmUntilMs = 0
     if (message.type === MessageType.heartbeat) return onHeartbeat(this, from, message)
     // The sender is bootstrapped and does not know that this replica is not. It will resend the message.
     if (!this.bootstrapped) return
@@ -353,6 +364,7 @@ export class Core extends Context {
     if (!this.bootstrapped || epoch !== this.epoch || slot > reachOf(this, row) || this.isTruncated(row, slot)) return
     const instance = this.open(row, slot)
     if (instance.committed || instance.isIndexed) return
+    this.calmUntilMs = 0
     this.record(instance, { type: RecordType.idx, epoch, row, slot, footprint })
     this.engine.enter(row, slot, footprint)
     wakeReads(this, row, slot)
@@ -379,6 +391,11 @@ export class Core extends Context {
       this.peers.resetSilence(this.nowMs)
       this.resetWriteTimer()
     }
+    if (this.nowMs < Math.min(this.calmUntilMs, this.heartbeatMs)) {
+      if (this.timedAttempts.size > 0) expireTimeouts(this)
+      return
+    }
+    this.calmUntilMs = 0
     if (this.timedAttempts.size === 0 && this.nowMs < Math.min(this.nextCheckMs, this.heartbeatMs)) return
     for (const { id } of suspect(this)) onPeerDown(this, id, true)
     if (!this.bootstrapped) return
@@ -399,16 +416,32 @@ export class Core extends Context {
 
   /** Whether a {@link tick} at this time would send heartbeats, or check the peers and the open instances. */
   isCheckDue(nowMs: number): boolean {
-    return nowMs >= this.nextCheckMs || nowMs >= this.heartbeatMs
+    return nowMs >= Math.max(this.nextCheckMs, this.calmUntilMs) || nowMs >= this.heartbeatMs
+  }
+
+  /** Begins the calm state (calm.ts), if nothing is open and all peers are up. Call it only before a sleep. */
+  beginCalm(): void {
+    if (this.calmUntilMs > 0 || !this.bootstrapped || this.peers.live < this.quorums.replicas || !isIdle(this)) return
+    this.calmUntilMs = this.#timersMs
+    this.calmBytes = CALM_BYTES
+  }
+
+  endCalm(): void {
+    this.calmUntilMs = 0
   }
 
   /**
    * When the next tick is needed, in ms, unless something happens first. It is 0 while anything is open, which requires
-   * a tick every few ms.
+   * a tick every few ms, unless the core is calm.
    */
   get dueMs(): number {
-    if (!this.bootstrapped || !isIdle(this)) return 0
-    let earliest = Math.min(this.heartbeatMs, this.lazyFlushMs)
+    if (this.calmUntilMs > 0) return Math.min(this.calmUntilMs, this.heartbeatMs, this.lazyFlushMs)
+    return this.bootstrapped && isIdle(this) ? Math.min(this.#timersMs, this.lazyFlushMs) : 0
+  }
+
+  /** When the next heartbeat or suspicion is due, in ms. */
+  get #timersMs(): number {
+    let earliest = this.heartbeatMs
     for (const { alive, lastReceivedMs, suspicionTimeout } of this.peers.others) {
       if (alive) earliest = Math.min(earliest, lastReceivedMs + suspicionTimeout.ms)
     }
@@ -443,6 +476,7 @@ export class Core extends Context {
   linkDown(peer: number): void {
     const p = this.peers.of(peer)
     p.linked = false
+    this.calmUntilMs = 0
     p.transfers = []
     p.suspicionTimeout.reset()
     if (!p.alive) return

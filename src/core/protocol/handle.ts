@@ -30,7 +30,7 @@ export interface PeersView extends View<Peers, 'alive' | 'countHeard' | 'floorMs
 /** The queries. None of them changes the core. */
 export interface CoreStatus
   extends View<Core, 'id' | 'quorums' | 'floor' | 'bootstrapped' | 'hasQuorum' | 'isOutvoted' | 'refuses'>,
-    View<Core, 'lastHeartbeatMs'>,
+    View<Core, 'lastHeartbeatMs' | 'calmUntilMs'>,
     View<Core, 'nowMs' | 'dueMs' | 'briefMs' | 'isCheckDue' | 'hasEffects'>,
     View<
       Core,
@@ -52,7 +52,7 @@ export interface CoreStatus
 export interface CoreHandle
   extends CoreStatus,
     View<Core, 'restore' | 'replay' | 'start' | 'markBootstrapped' | 'confirmState'>,
-    View<Core, 'advance' | 'tick' | 'worked' | 'discount' | 'take' | 'markExecuted'>,
+    View<Core, 'advance' | 'tick' | 'beginCalm' | 'endCalm' | 'worked' | 'discount' | 'take' | 'markExecuted'>,
     View<Core, 'receive' | 'learnFootprint' | 'linkUp' | 'linkDown' | 'linksBehind'>,
     View<Core, 'durable' | 'afterDurable' | 'journalNow' | 'recordSums' | 'flushLazyRecords'>,
     View<Core, 'withdraw' | 'read' | 'readUpTo'>,

@@ -103,6 +103,8 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   raiseFloor(context, message.floor)
   peer.journal = Math.max(peer.journal, message.journal)
   peer.transfers = message.transfers
+  // The ports send their clients elsewhere at the end of a turn.
+  if (peer.refuses !== message.refuses) context.calmUntilMs = 0
   peer.refuses = message.refuses
   peer.forwardingCost = message.forwardingCost
   peer.fullForwardingMs = message.fullForwardingMs
@@ -122,6 +124,7 @@ export function onHeartbeat(context: Context, from: number, message: Heartbeat):
   }
   peer.suspicionTimeout.decay()
   applyClaims(context)
+  if (context.calmUntilMs > 0 && !isIdle(context)) context.calmUntilMs = 0
   if (peer.distanceMs < (context.options.wideAreaMs ?? WIDE_AREA_MS)) alignHeartbeat(context)
 }
 

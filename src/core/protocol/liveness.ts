@@ -145,7 +145,7 @@ function dueSoon(context: Context, instance: Instance): void {
   instance.dueMs = instance.dueMs === 0 ? soon : Math.min(instance.dueMs, soon)
 }
 
-function expireTimeouts(context: Context): void {
+export function expireTimeouts(context: Context): void {
   const { nowMs, timing } = context
   let briefMs = Number.POSITIVE_INFINITY
   for (const instance of [...context.timedAttempts]) {

@@ -2,6 +2,7 @@ import type { Vector } from '../engine/engine.ts'
 import { startAccept } from './accept.ts'
 import { assert } from './assert.ts'
 import type { PreAccepting } from './attempt.ts'
+import { noticeWhileCalm } from './calm.ts'
 import { decide, requested, SHORT_BYTES } from './commit.ts'
 import type { Context } from './context.ts'
 import { equal, union } from './executed.ts'
@@ -58,6 +59,7 @@ export function propose(context: Context, batch: Batch, mayBeThrifty: boolean): 
     deadlineMs: 0,
   }
   instance.attempt = attempt
+  if (context.calmUntilMs > 0) noticeWhileCalm(context, instance)
   resendPreAccept(context, instance, attempt, ~0)
   // Nothing is decided before the own PRE is durable, because a recovery could not discover it (protocol.md §9).
   context.afterDurable(instance.gate, () => {
@@ -125,6 +127,7 @@ export function onPreAccept(context: Context, from: number, message: PreAccept):
     const mode = message.mode === Mode.all ? Mode.all : Mode.thrifty
     const ok = mode === Mode.all || (message.mode === Mode.thrifty && knowsAll(context, initDeps, deps))
     preAccept(context, instance, { mode, ok, initDeps, deps, batch: message.batch })
+    if (context.calmUntilMs > 0) noticeWhileCalm(context, instance)
   }
   // A duplicate PreAccept gets the stored response, never a recomputed one, and none if Accept(0) has overtaken it.
   if (instance.phase !== Phase.preAccepted) return
@@ -206,13 +209,17 @@ export function decidePreAccept(context: Context, instance: Instance, attempt: P
   if (countVotes(attempt.responded) < slow) return
   const outstanding = context.peers.others.filter((peer) => awaited(attempt, peer) && !isTooFar(context, attempt, peer))
   if (equals + outstanding.length >= fast) {
-    if (attempt.deadlineMs === 0) {
-      attempt.deadlineMs = context.nowMs + fastQuorumTimeoutMs(context, attempt)
-      context.timedAttempts.add(instance)
-    }
+    if (attempt.deadlineMs === 0) awaitFor(context, instance, attempt, fastQuorumTimeoutMs(context, attempt))
     if (context.nowMs < attempt.deadlineMs) return
   }
   goSlow(context, instance, attempt)
+}
+
+/** Sets a deadline that the regular ticks enforce. */
+function awaitFor(context: Context, instance: Instance, attempt: PreAccepting, ms: number): void {
+  attempt.deadlineMs = context.nowMs + ms
+  context.timedAttempts.add(instance)
+  context.calmUntilMs = 0
 }
 
 function commitFast(
@@ -255,8 +262,8 @@ function decideThrifty(context: Context, instance: Instance, attempt: PreAccepti
   if (isPossible && !attempt.isOpen) {
     if (attempt.deadlineMs === 0) {
       const farthest = Math.max(...silent.map(({ roundTripMs }) => roundTripMs))
-      attempt.deadlineMs = context.nowMs + Math.min(context.timing.quorumTimeoutMs, Math.max(2 * farthest, THRIFTY_MS))
-      context.timedAttempts.add(instance)
+      const waitMs = Math.min(context.timing.quorumTimeoutMs, Math.max(2 * farthest, THRIFTY_MS))
+      awaitFor(context, instance, attempt, waitMs)
     }
     if (context.nowMs < attempt.deadlineMs) return
   }

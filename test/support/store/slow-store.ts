@@ -19,6 +19,10 @@ export class SlowStore extends KeyValueStore {
     this.#block = block
   }
 
+  override isShort(bytes: Uint8Array, start: number, end: number): boolean {
+    return !Buffer.from(bytes.subarray(start, end)).includes(SLOW_KEY) && super.isShort(bytes, start, end)
+  }
+
   override apply(bytes: Uint8Array, start: number, end: number, result: ResultBuffer): void {
     if (Buffer.from(bytes.subarray(start, end)).includes(SLOW_KEY)) {
       if (result.allowance.work < this.#work) return result.exceed('work', this.#work)

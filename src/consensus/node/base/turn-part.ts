@@ -15,7 +15,7 @@ import type { NotReady } from './not-ready.ts'
  * client or a peer: any exception stops the replica.
  *
  * A single command takes about eight turns across all replicas, each with one thing to do. Timer-driven work therefore
- * belongs in {@link poll}.
+ * belongs in {@link poll}. A calm member calls no hook in a turn that only votes.
  */
 export interface TurnPart {
   /** When the part next has work, in ms; 0 while it has something pending, so that it is called often. */

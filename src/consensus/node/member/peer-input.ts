@@ -94,8 +94,7 @@ export class PeerInput {
     if (longCommands.awaitsQuorum) longCommands.heard(from, nowMs)
     core.advance(nowMs)
     if (!frames.receive(from, bytes, (row, message) => this.#handleMessage(row, message))) return false
-    if (this.#turns.pace.alarmMs !== null) this.#turns.arm()
-    else this.#turns.react(nowMs)
+    this.#turns.react(nowMs)
     return true
   }
 

@@ -1,5 +1,5 @@
 import type { Effects } from '../../../core/protocol/effects.ts'
-import type { CoreHandle, CoreStatus } from '../../../core/protocol/handle.ts'
+import type { CoreHandle } from '../../../core/protocol/handle.ts'
 import { CommandKind } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Budget, LongCommandListener } from '../../execution/batch-execution.ts'
@@ -74,6 +74,8 @@ export class Turns {
   readonly #accepts: AcceptPriority
   readonly #backpressure = new Backpressure()
   #armed = false
+  /** Only input of the core has asked for the scheduled turn, and that turn has produced nothing for the parts. */
+  #isForCore = false
   #turning = false
   /** When the last turn ended, in ms, if it spent its budget; otherwise null. */
   #spentMs: number | null = null
@@ -137,6 +139,7 @@ export class Turns {
 
   /** Schedules a turn after the event loop has processed pending I/O. */
   arm(): void {
+    this.#isForCore = false
     if (this.#armed || !this.#member.state.isRunning) return
     this.#armed = true
     this.#clock.soon(this.#armedTurn)
@@ -145,18 +148,22 @@ export class Turns {
   /** Called after input has reached the core. Schedules a turn if there are effects or something is due. */
   react(nowMs: number): void {
     const { core } = this.#member
-    if (core.hasEffects || core.isCheckDue(nowMs)) this.arm()
-    else this.#armForBrief(nowMs)
+    // Unless the core is calm, the input may have opened something that cannot wait for the alarm.
+    const mayBeOpen = core.calmUntilMs === 0 && this.pace.alarmMs !== null
+    if (!core.hasEffects && !mayBeOpen && !core.isCheckDue(nowMs)) return this.#armForBrief(nowMs)
+    if (this.#armed) return
+    this.arm()
+    this.#isForCore = true
   }
 
   /** Schedules a turn for a fast-path commit that waits briefly, so that it does not wait for the next regular turn. */
   #armForBrief(nowMs: number): void {
     const { core } = this.#member
-    // A deadline that is overdue because the disk hangs is left to the regular turns.
-    if (this.#isBrief || core.briefMs <= nowMs) return
+    // An overdue deadline is left to the regular turns, because the disk may hang. A calm member has no such turns.
+    if (this.#isBrief || core.briefMs <= (core.calmUntilMs > 0 ? 0 : nowMs)) return
     this.#isBrief = true
     // Round up: a timer that fires early would cause one empty turn after another.
-    this.#clock.after(Math.ceil(core.briefMs - nowMs), this.#briefTurn)
+    this.#clock.after(Math.max(Math.ceil(core.briefMs - nowMs), 0), this.#briefTurn)
   }
 
   readonly #briefTurn = (): void => {
@@ -221,44 +228,70 @@ export class Turns {
   /** The protocol part of a turn: sends and executes. A suspended or frozen member skips it. */
   #takePart(nowMs: number): void {
     const { core, executor, frames, reads, options } = this.#member
-    if (core.isCheckDue(nowMs)) {
+    const isCheck = core.isCheckDue(nowMs)
+    if (isCheck) {
       core.linksBehind(frames.behind)
       options.memoryBudget.scheduler.scarcity.update(this.#backpressure.check(core, executor.pending, nowMs))
     }
     core.tick(nowMs)
+    if (this.#isForCore && this.#onlyVotes()) return this.#armForBrief(this.#clock.now())
     // Without a disk to wait for, journaling releases effects at once: then there is more to take.
     do
       if (!executor.closed) for (const part of this.#turnParts) if (part.hasWork !== false) part.turn(this.#clock.now())
     while (this.#handle())
-    // Respond to clients first: responses depend only on completed work, and no peer message depends on them.
     this.turned()
     frames.send()
     for (const part of this.#backgroundParts) if (part.hasWork !== false) part.background()
     if ((executor.pending && !this.#isResting) || (reads.hasWork && reads.pending)) this.arm()
     this.#armForBrief(this.#clock.now())
     if (executor.closed) this.#member.epochEnd.beginIfDue()
-    if (this.pace.alarmMs !== null) this.pace.adjust()
+    if (this.pace.alarmMs !== null) this.pace.adjust(isCheck)
+  }
+
+  /** Handles the effects of a calm core at once. Returns whether they were only votes, which concern no part. */
+  #onlyVotes(): boolean {
+    const { core, executor } = this.#member
+    while (this.#isForCore && core.calmUntilMs > 0 && this.#handle());
+    const onlyVotes = this.#isForCore && core.calmUntilMs > 0 && !executor.pending
+    this.#isForCore = false
+    return onlyVotes
   }
 
   /** Returns whether anything was done, so that there may be more. */
   #handle(): boolean {
-    const { core, journal, frames, proposals, reads, executor } = this.#member
+    const { core, journal, frames, proposals, reads, executor, options } = this.#member
     if (!core.hasEffects && !executor.pending && !(reads.hasWork && reads.pending)) return false
     const effects = core.take()
     const { records, messages, commits, rejected } = effects
     frames.add(messages)
+    const repliesFirst = commits.length === 1 && this.#isLoneWrite(effects)
     // Send before appending: a peer's disk is further away than the local one. Send before executing, too: if a command
-    // is long, the peers must execute it at the same time, instead of waiting for its Commit.
-    if (commits.length > 0 || (records.length > 0 && journal.isSlow)) frames.send()
+    // is long, the peers must execute it at the same time, instead of waiting for its Commit. Without a disk, records
+    // release further messages at once, which share the frame.
+    const sendsFirst = commits.length > 0 || (records.length > 0 ? journal.isSlow : messages.length > 0)
+    if (sendsFirst && !repliesFirst) frames.send()
     journal.append(effects)
     for (const instance of rejected) proposals.proposer.rejected(instance.slot)
     const executed = this.#execute(effects)
+    if (repliesFirst) {
+      options.listeners.turn.emit()
+      frames.send()
+    }
     // Reads that waited for the membership change must be repeated in the next epoch (protocol.md §11).
     if (!executor.closed) {
       for (const read of effects.reads) (read as OwnedRead).finished()
       if (reads.hasWork && !this.#longCommands.isYielding) reads.run(this.#readBudget)
     }
-    return records.length + messages.length + commits.length + rejected.length + effects.reads.length + executed > 0
+    const results = commits.length + rejected.length + effects.reads.length + executed
+    if (results > 0) this.#isForCore = false
+    return records.length + messages.length + results > 0
+  }
+
+  /** Whether the effects are only the commit of one short write of this replica. Its client waits, and no peer does. */
+  #isLoneWrite({ records, messages, commits: [commit] }: Effects): boolean {
+    const { core, executor } = this.#member
+    if (commit?.row !== core.id || records.length > 0 || messages.length !== core.quorums.replicas - 1) return false
+    return commit.command === CommandKind.batch && commit.batch !== null && executor.isShort(commit.batch)
   }
 
   /** Returns the number of executed instances. What exceeds the turn's budget continues in the next turn. */
@@ -325,9 +358,12 @@ const TURN_MS = 10
 /** The interval of {@link TurnPart.poll} while something is pending. */
 const POLL_MS = 25
 
+/** A sleeping member polls with a check of the core, unless it has polled within this time. */
+const SLEEPING_POLL_MS = 100
+
 interface PaceOptions {
   readonly clock: Clock
-  readonly core: Pick<CoreStatus, 'dueMs'>
+  readonly core: Pick<CoreHandle, 'dueMs' | 'beginCalm' | 'endCalm'>
   readonly parts: readonly TurnPart[]
   readonly turn: () => void
   readonly poll: () => void
@@ -336,7 +372,8 @@ interface PaceOptions {
 
 /**
  * Schedules the timer-driven turns of a member: frequently while something is pending, and otherwise when the next
- * deadline is due, so that an idle replica uses almost no CPU.
+ * deadline is due, so that an idle replica uses almost no CPU. While the member sleeps, its core may be calm, and then
+ * healthy writes do not count as pending.
  */
 export class Pace {
   readonly #options: PaceOptions
@@ -346,23 +383,33 @@ export class Pace {
   #stopPolls: (() => void) | null = null
   /** When the alarm fires, in ms; null while something is pending. */
   alarmMs: number | null = null
+  /** The parts that have deadlines. */
+  readonly #timedParts: readonly TurnPart[]
+  #polledMs = 0
 
   constructor(options: PaceOptions) {
     this.#options = options
+    this.#timedParts = options.parts.filter((part) => 'dueMs' in part)
   }
 
   start(): void {
-    const { clock, turn, poll } = this.#options
+    const { clock, core, turn } = this.#options
     this.#stopTurns?.()
     this.alarmMs = null
+    core.endCalm()
     this.#stopTurns = clock.every(TURN_MS, () => {
       turn()
       this.adjust()
     })
     this.#stopPolls ??= clock.every(POLL_MS, () => {
       if (this.alarmMs !== null) this.#endPolls()
-      poll()
+      this.#poll()
     })
+  }
+
+  #poll(): void {
+    this.#polledMs = this.#options.clock.now()
+    this.#options.poll()
   }
 
   stop(): void {
@@ -376,21 +423,27 @@ export class Pace {
     this.#stopPolls = null
   }
 
-  /** Call this after each turn while {@link alarmMs} is set: something may be pending now. */
-  adjust(): void {
+  /**
+   * Call this after each turn while {@link alarmMs} is set: something may be pending now.
+   *
+   * @param hasChecked whether the core ran a check in that turn. If input caused it, the alarm and its poll are skipped
+   */
+  adjust(hasChecked = false): void {
+    const { clock } = this.#options
+    if (hasChecked && this.#stopTurns !== null && clock.now() >= this.#polledMs + SLEEPING_POLL_MS) this.#poll()
     // The timers were stopped.
     if (this.#stopTurns === null) return
     const dueMs = this.#dueMs
     // Work that is due but was not done in this turn is retried at the regular interval.
-    if (dueMs > this.#options.clock.now()) this.#sleepUntil(dueMs)
+    if (dueMs > clock.now()) this.#sleepUntil(dueMs)
     else if (this.alarmMs !== null) this.start()
   }
 
   /** The next deadline; 0 while something is pending. */
   get #dueMs(): number {
-    const { core, parts, state } = this.#options
+    const { core, state } = this.#options
     let earliest = state.isSuspended || state.isFrozen ? 0 : core.dueMs
-    for (const part of parts) {
+    for (const part of this.#timedParts) {
       if (earliest <= 0) return 0
       earliest = Math.min(earliest, part.dueMs ?? earliest)
     }
@@ -398,17 +451,19 @@ export class Pace {
   }
 
   #sleepUntil(dueMs: number): void {
+    const { clock, core, turn } = this.#options
+    core.beginCalm()
     if (this.alarmMs === dueMs) return
-    const { clock, turn, poll } = this.#options
     this.#stopTurns?.()
     this.alarmMs = dueMs
     const alarm = () => {
-      // Restart the regular timers first, in case the turn is skipped.
-      this.start()
+      // No deadline is 0, so this timer is replaced even if the turn is skipped.
+      this.alarmMs = 0
+      // The poll follows the turn in any case.
+      this.#polledMs = clock.now()
       turn()
-      poll()
+      this.#poll()
       this.adjust()
-      if (this.alarmMs !== null) this.#endPolls()
     }
     // Round up, so that something is due when the alarm fires.
     this.#stopTurns = clock.every(Math.floor(dueMs - clock.now()) + 1, alarm)

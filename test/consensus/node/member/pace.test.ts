@@ -16,7 +16,8 @@ test('polling continues while a client sends sequential requests, and stops when
     get dueMs() {
       return isOpen ? 0 : clock.now() + 100
     },
-    tick: () => {},
+    beginCalm: () => {},
+    endCalm: () => {},
   }
   const poll = () => {
     polls++

@@ -80,6 +80,8 @@ export class Proposals implements TurnPart {
   readonly #group = new GroupReader()
   readonly #queue: BatchQueue
   readonly #resends: Resends
+  /** Until this time, in ms, {@link poll} has nothing to do for the groups in flight. */
+  #pollMs = Number.POSITIVE_INFINITY
 
   constructor(options: ProposalsOptions) {
     this.#options = options
@@ -88,7 +90,10 @@ export class Proposals implements TurnPart {
     this.#newerWrites = options.newerWrites ?? new NewerWrites(options)
     this.proposer = new Proposer(options, {
       exceeded: maxAllowances.exceeded,
-      executed: (queued, results, reports, nowMs) => this.#executed(queued, results, reports, nowMs),
+      executed: (queued, results, reports, nowMs) => {
+        this.#executed(queued, results, reports, nowMs)
+        if (this.proposer.running === 0 && !this.hasWork) this.#pollMs = Number.POSITIVE_INFINITY
+      },
       lost: (entry, response) => {
         this.allowances.release(entry, 0)
         this.#resends.giveUp(entry, response)
@@ -141,6 +146,8 @@ export class Proposals implements TurnPart {
     const { arrivedMs = nowMs } = requester
     const timeouts = (nowMs - arrivedMs) / this.#options.requestTimeoutMs
     if (timeouts > RECORDED_TIMEOUTS) this.#newerWrites.record(nowMs)
+    const unrecordedMs = Math.min(RECORDED_TIMEOUTS * this.#options.requestTimeoutMs, GIVE_UP_MS)
+    this.#pollMs = Math.min(this.#pollMs, deadlineMs, arrivedMs + unrecordedMs)
     if (this.#isOverloaded(group, nowMs) && !this.#isRetry(group)) throw new EpaxosError(BUSY.code, BUSY.message)
     // A round of expiries may be large, so it gets its own batch and does not delay clients.
     const isLarge = group.length > OWN_BATCH_BYTES && this.#options.forwarding.steering.peers.floorMs > 0
@@ -225,6 +232,7 @@ export class Proposals implements TurnPart {
   #alone(batch: Batch, respond: Respond, isFirst: boolean): void {
     const { clock, requestTimeoutMs, arm } = this.#options
     arm()
+    this.#pollMs = 0
     const entry = new Entry([respond], null, clock.now() + requestTimeoutMs, REPLICA_ITSELF)
     this.#queue.addAlone(batch, entry, isFirst)
   }
@@ -234,7 +242,8 @@ export class Proposals implements TurnPart {
   }
 
   get dueMs(): number {
-    return this.proposer.running > 0 || this.hasWork || this.#newerWrites.isRecording ? 0 : Number.POSITIVE_INFINITY
+    if (this.hasWork || this.#newerWrites.isRecording) return 0
+    return this.proposer.running > 0 ? this.#pollMs : Number.POSITIVE_INFINITY
   }
 
   turn(nowMs: number): void {

@@ -108,7 +108,7 @@ class Proposer {
 
   /** Goes on until nothing is left to do, and returns the responses. */
   drain(ms = 1): string[] {
-    while (this.proposals.dueMs === 0) this.step(ms)
+    while (this.proposals.dueMs < Number.POSITIVE_INFINITY) this.step(ms)
     assert.is(this.grants.size, 0, 'all grants are released')
     return this.responses.splice(0)
   }
@@ -323,7 +323,7 @@ test('the writes of a session are applied once and in order, also if two replica
       next.submit(...group)
       while (random.chance(0.7)) random.pick([old, next]).step()
     }
-    while (next.proposals.dueMs === 0) random.pick([old, next]).step()
+    while (next.proposals.dueMs < Number.POSITIVE_INFINITY) random.pick([old, next]).step()
     const where = `seed ${seed}, round ${round}`
     assert.equal(next.applied, names, where)
     assert.match(next.drain().join(' '), /^((applied|kept) ?)+$/, where)
