@@ -39,7 +39,8 @@ const FILL_BYTES = 1 << 20
 
 /**
  * Linux caches a file in folios as large as the writes that created them. Each later write marks a whole folio as
- * dirty, which costs CPU time and counts as `write_bytes` of the process (Linux 7.3 with ext4).
+ * dirty, which costs CPU time and counts as `write_bytes` of the process (Linux 7.3 with ext4). The device gets only
+ * the changed blocks, so a preallocation that is behind may use large pieces.
  */
 const FOLIO_BYTES = 16 << 10
 
