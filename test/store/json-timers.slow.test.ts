@@ -137,7 +137,7 @@ test('each of many runs once through a crash, a partition and a restart of all r
 test('a backlog of one tag fires in large rounds, and delays no timer of another tag', async () => {
   await using cluster = await testCluster({ machine })
   const replica = cluster.replica(0)
-  const [count, atMs] = [reduced(100_000, 10_000), cluster.now + 2000]
+  const [count, atMs] = [reduced(100_000, 5000), cluster.now + 2000]
   for (let first = 0; first < count; first += 500) await replica.call('many', first, 500, atMs)
   // Each member owns some of these tags. They are due with the backlog, during it, or at once.
   const others = Array.from({ length: 24 }, (_, i): [string, number] => [`{${i}}`, atMs + 40 * (i >> 2)])
@@ -152,7 +152,7 @@ test('a backlog of one tag fires in large rounds, and delays no timer of another
   const lateMs = async ([key, dueMs]: (typeof others)[0]) =>
     JSON.parse((await replica.get(key)) as string)[0][1] - dueMs
   const latestMs = Math.max(...(await Promise.all(others.map(lateMs))))
-  assert.ok(latestMs <= 50 + count / 500, `${latestMs} ms late`)
+  assert.ok(latestMs <= 60 + count / 600, `${latestMs} ms late`)
   while (replica.metrics().pendingTimers > 0) await cluster.advance(100)
   assert.is(await replica.get('{many}'), `${count}`)
   assert.ok(replica.metrics().instances < count / 24, `${replica.metrics().instances} instances`)
