@@ -2,7 +2,7 @@ import type { Abortable } from '../consensus/base/abort.ts'
 import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../core/base/bytes.ts'
-import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
+import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import { assertPrefix, type KeyRange, type PageEntry } from '../store/encoding/queries.ts'
 
@@ -104,11 +104,4 @@ export async function* pagesOf<Page extends KeysPage | EntriesPage>(
     if (next === undefined) return
     options[options.reverse === true ? 'before' : 'after'] = next
   }
-}
-
-/** Explains why a replica of release 0.6.0 or older has refused a valid page query. Other errors are returned. */
-export function explainRefusedPage(error: CommandError): CommandError {
-  if (error.code !== ErrorCode.badCommand || error.message !== 'invalid key-value query') return error
-  const why = 'the replica is too old for the options before and reverse; upgrade it to a release after 0.6.0'
-  return new CommandError(ErrorCode.badCommand, 'refused', why)
 }

@@ -15,7 +15,7 @@ import { configurationError, defined, type ParsedInput, readSecret, type Setting
 import { stopSignal, untilAborted } from '../base/stop.ts'
 import { allReady, Children, childEnvironment, membersOf } from '../cluster/cluster.ts'
 import type { bench } from '../definitions/commands.ts'
-import { fetchStatus, journalOf } from '../diagnostics/status.ts'
+import { fetchStatus } from '../diagnostics/status.ts'
 import { CommandMaker, KEY_PREFIX, KEYS, Lane, Latencies, writtenKeys } from './load.ts'
 
 /** A long timeout, because a deliberately overloaded replica is slow but not dead. */
@@ -168,7 +168,7 @@ async function measure(
     replicas: urls.length,
     durability: after[0]?.durability ?? '',
     engine: [...new Set(after.map(({ engine }) => engine))].join(','),
-    journal: [...new Set(after.map(journalOf))].join(','),
+    journal: [...new Set(after.map(({ journal }) => journal ?? 'none'))].join(','),
     /** The WebSocket server of the peer port. */
     server: [...new Set(after.map(({ server }) => server))].join(','),
     /** Commands in flight per replica. `rate` is per replica too, in commands per second. */

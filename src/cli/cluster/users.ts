@@ -1,6 +1,5 @@
 import { randomBytes } from 'node:crypto'
 import { CommandExit } from '../../server/outcomes.ts'
-import { parseGrant } from '../../store/encoding/roles.ts'
 import { credentialsOf } from '../../store/users/credentials.ts'
 import { ask, clientFlags, refused, reported, requestAndPrint, targetOf } from '../base/http.ts'
 import { aligned } from '../base/output.ts'
@@ -63,12 +62,6 @@ async function userOf({
   settings: { roles, passwordFile, keepPassword },
 }: ParsedInput<typeof users.flags>): Promise<{ readonly body: string; readonly generated: string }> {
   if (roles.length === 0) throw configurationError('--roles is missing: pass read, write or admin')
-  try {
-    // A replica of 0.6.0 would take an empty prefix for all keys.
-    for (const role of roles) parseGrant(role)
-  } catch (error) {
-    throw configurationError(`--roles: ${(error as Error).message}`)
-  }
   if (keepPassword && passwordFile !== undefined)
     throw configurationError('--keep-password and --password-file are mutually exclusive')
   if (keepPassword) return { body: JSON.stringify({ roles }), generated: '' }

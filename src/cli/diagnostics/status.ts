@@ -170,14 +170,9 @@ function followerLines(statuses: readonly Status[]): string[] {
   })
 }
 
-/** Names the journal of a replica. One of release 0.6.0 does not report it. */
-export function journalOf({ journal }: Partial<Status>): string {
-  return journal === undefined ? 'unknown' : (journal ?? 'none')
-}
-
 /** Names the journals and peer servers, in one line for the replicas that have the same. */
 function stacksOf(statuses: readonly Status[]): string[] {
-  const stackOf = (status: Status) => `journal ${journalOf(status)}, peer server ${status.server}`
+  const stackOf = (status: Status) => `journal ${status.journal ?? 'none'}, peer server ${status.server}`
   return [...new Set(statuses.map(stackOf))].map((stack) => {
     const names = statuses.filter((status) => stackOf(status) === stack).map(({ id }) => nameOf(id))
     return `${names.join(',')}  ${stack}`

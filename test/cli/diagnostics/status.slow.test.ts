@@ -89,9 +89,9 @@ test("ids are not indexes: it shows the epoch and visible peers, and queries eac
   for (const client of urls) assert.match(client, /^http:/)
 })
 
-test('names the journal and the peer server of each replica; one of release 0.6.0 reports no journal', async () => {
-  const ids = [0, 1, 2, 3, 4]
-  const reported = [{}, { journal: 'lmdb', server: 'uws' }, {}, { journal: undefined }, { journal: null }]
+test('names the journal and the peer server of each replica', async () => {
+  const ids = [0, 1, 2, 3]
+  const reported = [{}, { journal: 'lmdb', server: 'uws' }, {}, { journal: null }]
   const fakes = ids.map((id) => {
     const fake = fakeOf(id, 0, ids)
     const status = fake.status.bind(fake)
@@ -102,8 +102,7 @@ test('names the journal and the peer server of each replica; one of release 0.6.
     [
       '0,2  journal file, peer server node',
       '1  journal lmdb, peer server uws',
-      '3  journal unknown, peer server node',
-      '4  journal none, peer server node',
+      '3  journal none, peer server node',
     ],
   )
 })

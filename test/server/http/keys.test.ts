@@ -1,9 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
-import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import { MAX_PAGE_KEYS } from '../../../src/store/encoding/queries.ts'
-import type { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { runOnKey } from '../../support/store/sample-collections.ts'
 import { rejects } from '../../support/throws.ts'
@@ -210,25 +208,6 @@ test('pages descend, and keep both bounds, over HTTP and in the iterators of the
     assert.is(codeOf(await ask(url(), 'GET', `/keys?${query}`)), 'malformed', query)
   await rejects(db.keyPages({ prefix: undefined as never }).next(), ['bad_command', /prefix/])
   await db.close()
-})
-
-test('the client explains why a replica without upper bounds has refused a page', async () => {
-  const db = await connect(url())
-  const { queries } = requestsOf(replicas.replica(0)).machine as KeyValueMachine
-  const prepare = queries.prepare.bind(queries)
-  // Release 0.6.0 knows two flags, and refuses the others as this one refuses an unknown one.
-  queries.prepare = (bytes, start, end) =>
-    prepare((bytes[start + 1] as number) > 3 ? bytes.with(start + 1, 128) : bytes, start, end)
-  try {
-    await Promise.all([
-      rejects(db.keys({ reverse: true }), ['bad_command', /too old for the options before and reverse/]),
-      rejects(db.entries({ before: 'a' }), ['bad_command', /too old/]),
-      db.keys({ prefix: 'range/', reverse: false }),
-    ])
-  } finally {
-    queries.prepare = prepare
-    await db.close()
-  }
 })
 
 test.run()
