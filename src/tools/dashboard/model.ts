@@ -118,17 +118,6 @@ export class Model {
 
 /** Instances that executed as one component. */
 export function componentsOf(instances: Iterable<GraphInstance>): GraphInstance[][] {
-  const found = grouped(instances, ({ component }) => component)
+  const found = Map.groupBy(instances, ({ component }) => component)
   return [...found].flatMap(([number, members]) => (number === 0 || members.length === 1 ? [] : [members]))
-}
-
-export function grouped<T, K>(all: Iterable<T>, keyOf: (one: T) => K): Map<K, T[]> {
-  const groups = new Map<K, T[]>()
-  for (const one of all) {
-    const key = keyOf(one)
-    const group = groups.get(key)
-    if (group === undefined) groups.set(key, [one])
-    else group.push(one)
-  }
-  return groups
 }

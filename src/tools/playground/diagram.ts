@@ -1,5 +1,4 @@
 import { MARKS } from '../dashboard/drawing/marks.ts'
-import { grouped } from '../dashboard/model.ts'
 import type { Mark, Sent } from './history.ts'
 import { messageText, momentText } from './words.ts'
 import { LINK_MS, type World } from './world.ts'
@@ -12,7 +11,7 @@ const MIN_ROWS = 6
 const GUTTER = 56
 
 /** The width of a character. */
-const CHARACTER = 6.4
+const CHARACTER = 6.8
 
 /** A label's distance from its replica's line, clear of arrowheads, and how far it may shift up or down. */
 const BESIDE = 17
@@ -22,7 +21,7 @@ const ASIDE = 9
 const NARROW_LANE = 120
 const BESIDE_IN_NARROW = 10
 
-/** The distance between the two lines of a label. */
+/** The distance between the lines of a label. */
 const LINE = 12
 
 /** The style is embedded in each diagram, because the documentation shows them as separate files. */
@@ -136,30 +135,29 @@ function headOf(x0: number, y0: number, x1: number, y1: number): string {
 
 /** One mark and one text for each replica and moment. */
 function marksOf(world: World, lane: Lane, laneWidth: number): string[] {
-  const places = grouped(world.history.marks, ({ moment, replica }) => `${moment} ${replica}`)
+  const places = Map.groupBy(world.history.marks, ({ moment, replica }) => `${moment} ${replica}`)
   const beside = laneWidth < NARROW_LANE ? BESIDE_IN_NARROW : BESIDE
-  const longest = Math.floor((laneWidth * 0.88 - beside) / CHARACTER)
+  const longest = Math.max('pre-accepted'.length, Math.floor((laneWidth * 0.88 - beside) / CHARACTER))
   return [...places.values()].map((marks) => {
     const { moment, replica, what } = marks.at(-1) as Mark
     const [x, y] = [lane(replica), heightOf(moment)]
     const text = momentText(marks)
     const lines = linesOf(text, longest)
     const whole = lines.length === 1 ? '' : `<title>${htmlOf(text)}</title>`
-    const top = lines.length === 1 ? clearest(world, lane, [x + beside, y], text.length * CHARACTER) : y - LINE / 2
+    const middle = lines.length === 1 ? clearest(world, lane, [x + beside, y], text.length * CHARACTER) : y
+    const top = middle - ((lines.length - 1) * LINE) / 2
     const texts = lines.map((line, i) => `<text x="${x + beside}" y="${top + 4 + i * LINE}">${htmlOf(line)}</text>`)
     return `<g>${whole}${shapeOf(what, x, y)}${texts.join('')}</g>`
   })
 }
 
-/** Breaks a text that is too long into two lines, and cuts what still does not fit. */
+/** Breaks a text into at most three lines, preferably between its phrases, and cuts what still does not fit. */
 function linesOf(text: string, longest: number): string[] {
   if (text.length <= longest) return [text]
-  // The end of a phrase is the best place, if both parts fit.
-  const end = text.search(/(?<=[a-z],) /)
-  const space = end > 0 && Math.max(end, text.length - end - 1) <= longest ? end : text.lastIndexOf(' ', longest)
-  const lines =
-    space < 0 ? [text.slice(0, longest), text.slice(longest)] : [text.slice(0, space), text.slice(space + 1)]
-  return lines.map((line) => (line.length > longest ? `${line.slice(0, longest - 1)}…` : line))
+  const wrapped = (part: string) => part.match(new RegExp(`\\S.{0,${longest - 1}}(?= |$)|\\S{${longest}}`, 'gu')) ?? []
+  const byPhrase = text.split(/(?<=[a-z],) /).flatMap(wrapped)
+  const lines = byPhrase.length <= 3 ? byPhrase : wrapped(text)
+  return lines.slice(0, 3).map((line, i) => (i === 2 && lines.length > 3 ? `${line.slice(0, longest - 1)}…` : line))
 }
 
 /** The height at which a text lies on the fewest arrows: beside its mark, or a little above or below. */

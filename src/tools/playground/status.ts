@@ -1,8 +1,9 @@
-/** Tells the user why a run does not continue: how it has ended, or what it waits for. */
+/** Tells the user the state of a run: how it has ended, what it waits for, and what has become of an instance. */
 
-import { grouped } from '../dashboard/model.ts'
-import { type PlaygroundCommand, textOf } from './command.ts'
+import type { GraphInstance } from '../dashboard/model.ts'
+import { type PlaygroundCommand, textOf, valueIn } from './command.ts'
 import type { Replica } from './replica.ts'
+import { comesAfter, PHASES } from './words.ts'
 import type { World } from './world.ts'
 
 const LIST = new Intl.ListFormat('en')
@@ -38,10 +39,13 @@ function closingText(world: World): string {
   const unseen = namesOf(world).filter((name) => !up.some(({ known }) => known.has(name)))
   const holders = replicas.filter((replica) => unseen.some((name) => isOnDisk(replica, name)))
   const stuck = unseen.filter((name) => holders.some((replica) => isOnDisk(replica, name)))
-  if (stuck.length > 0)
-    return `No running replica knows ${described(world, stuck)}. Restart ${named(holders)} to continue.`
+  const hasMajority = 2 * up.length > replicas.length
+  if (stuck.length > 0) {
+    const remedy = hasMajority ? 'to learn the outcome. The others can go on: write something' : 'to continue'
+    return `No running replica knows ${described(world, stuck)}. Restart ${named(holders)} ${remedy}.`
+  }
   const down = replicas.filter((replica) => !replica.up)
-  const next = 2 * up.length > replicas.length ? 'Write something.' : `Restart ${named(down)} to regain a majority.`
+  const next = hasMajority ? 'Write something.' : `Restart ${named(down)} to regain a majority.`
   const isWhole = world.requests.every(({ row, slot, command }) => {
     const name = `${row}.${slot}`
     return world.commandOf(name) === command && !up.some(({ known }) => known.get(name)?.isNoop)
@@ -52,18 +56,48 @@ function closingText(world: World): string {
     unseen.length === 0
       ? done
       : `A crash erased ${described(world, unseen)} before any disk had it. No client was told that it had succeeded.`
-  return [end, ...cycleText(world), ...noopTexts(world, up), ...catchUpTexts(world, up), next].join(' ')
+  const order = [...cycleText(world), ...conflictTexts(world, up)]
+  return [end, ...order, ...noopTexts(world, up), ...catchUpTexts(world, up), next].join(' ')
 }
 
 /** Describes the latest cycle. */
 function cycleText(world: World): string[] {
   const events = world.history.events.filter(({ component, commands }) => component > 0 && commands > 0)
-  const components = grouped(events, ({ replica, component, atMs }) => `${replica} ${component} ${atMs}`)
+  const components = Map.groupBy(events, ({ replica, component, atMs }) => `${replica} ${component} ${atMs}`)
   const names = [...components.values()].findLast(({ length }) => length > 1)?.map(({ row, slot }) => `${row}.${slot}`)
   if (names === undefined) return []
   const order = names.map((name) => textOf(world.commandOf(name) as PlaygroundCommand)).join(', then ')
   const rule = 'Such a cycle executes in the order of its ids, first by the number after the dot'
   return [`${LIST.format(names)} depend on each other. ${rule}: ${order}.`]
+}
+
+/** Explains the value of the last key that was written twice. `cycleText` explains the order within a cycle. */
+function conflictTexts(world: World, up: readonly Replica[]): string[] {
+  const [{ executed, known, machine }] = up as [Replica]
+  const keyOf = (name: string) => world.commandOf(name)?.key ?? ''
+  const writes = executed.filter((name) => (world.commandOf(name)?.kind ?? 'get') !== 'get' && !known.get(name)?.isNoop)
+  const [before, last] = [...Map.groupBy(writes, keyOf).values()].findLast(({ length }) => length > 1)?.slice(-2) ?? []
+  if (before === undefined || last === undefined) return []
+  const [key, value] = [keyOf(last), valueIn(machine, keyOf(last))]
+  if (up.some((replica) => valueIn(replica.machine, key) !== value)) return []
+  const agreement = `All running replicas agree: ${key} is “${value}”.`
+  if (world.history.events.some(({ row, slot, component }) => component > 0 && `${row}.${slot}` === last))
+    return [agreement]
+  const [winner, loser] = [described(world, [last]), described(world, [before])]
+  return [`${winner} executed last, because it depends on ${loser}, which a replica had seen first.`, agreement]
+}
+
+/** Describes a mark of the graph. By the old rule, replicas can disagree on whether it is a no-op. */
+export function captionOf(world: World, { row, slot, phase, deps }: GraphInstance): string {
+  const name = `${row}.${slot}`
+  const command = textOf(world.commandOf(name) as PlaygroundCommand)
+  const commits = world.history.events.filter((one) => one.phase === 'committed' && `${one.row}.${one.slot}` === name)
+  const noops = commits.filter(({ commands }) => commands === 0)
+  if (noops.length > 0 && noops.length === commits.length) return `${name}: a no-op in place of ${command}, ${phase}`
+  const after = comesAfter(world, name, deps)
+  const order = after.length === 0 ? '' : `, depends on ${after.join(' and ')}`
+  const dissent = world.replicas.filter(({ id }) => noops.some(({ replica }) => replica === id))
+  return `${name}: ${command}, ${PHASES[phase]}${order}${noops.length > 0 ? `; but a no-op at ${named(dissent)}` : ''}`
 }
 
 function noopTexts(world: World, up: readonly Replica[]): string[] {
@@ -81,7 +115,7 @@ function noopTexts(world: World, up: readonly Replica[]): string[] {
 
 /** A replica has caught up on what others had executed before its last restart, and it has executed since. */
 function catchUpTexts({ history: { marks } }: World, up: readonly Replica[]): string[] {
-  const byMissed = grouped(up, ({ id }) => {
+  const byMissed = Map.groupBy(up, ({ id }) => {
     const restart = marks.findLastIndex(({ replica, what }) => replica === id && what === 'restarted')
     const before = marks.slice(0, Math.max(0, restart)).filter(({ what }) => what === 'executed')
     const since = marks.slice(restart + 1).filter(({ replica, what }) => replica === id && what === 'executed')

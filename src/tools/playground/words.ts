@@ -1,6 +1,5 @@
 import { type InstanceMessage, MessageType, CommandKind as Outcome, Phase } from '../../core/protocol/messages.ts'
 import { type JournalRecord, RecordType } from '../../core/protocol/records.ts'
-import { grouped } from '../dashboard/model.ts'
 import { conflict, textOf } from './command.ts'
 import type { Mark } from './history.ts'
 import type { Known } from './replica.ts'
@@ -119,7 +118,7 @@ export function momentText(marks: readonly Mark[]): string {
   for (const mark of marks) if (isStep(mark.what)) last.set(mark.text, mark)
   // A result implies the phases that led to it.
   if (texts.length > 0) return texts.join(', ')
-  const byWord = grouped([...last.values()], wordOf)
+  const byWord = Map.groupBy([...last.values()], wordOf)
   return [...byWord].map(([word, all]) => `${all.map(({ text }) => text).join(', ')} ${word}`).join(', ')
 }
 

@@ -84,7 +84,7 @@ test('a link to a chapter opens its step; a user action there leaves the script'
   await tour.next()
   assert.is(tour.pending.length, 4)
   assert.is(tour.do({ kind: 'crash', replica: 1 }), null)
-  assert.match(tour.link, /^run-3_p0\.color\.red_p2\.color\.blue_s9_c1$/)
+  assert.match(tour.link, /^run-3_p0\.color\.red_p2\.color\.blue_s5_c1$/)
   assert.ok(tour.isTakenOver)
   await tour.goTo(CHAPTERS[2] as Chapter, 0)
   assert.equal([tour.isTakenOver, tour.link], [false, 'conflict'])

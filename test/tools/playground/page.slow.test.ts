@@ -130,10 +130,123 @@ browserTest('the commands of a cycle depend on each other, and the closing sente
   }),
 )
 
+browserTest('the closing sentence says why a write has won a conflict, and that the replicas agree', () =>
+  withPage(async (page) => {
+    const said = await afterStep(page, 'run-3_p0.color.red_p2.color.blue_s3_c1_x8_r1_s8')
+    assert.match(said, '2.1 (put color blue) executed last, because it depends on 0.1 (put color red)')
+    assert.match(said, 'All running replicas agree: color is “blue”.')
+  }),
+)
+
+browserTest('the chapters say why recovery keeps one write, and discards another', () =>
+  withPage(async (page) => {
+    const reasons = { 'crash.4': /must never be lost, so/, 'lost-command.3': /red is unacknowledged, so/ }
+    for (const [fragment, reason] of Object.entries(reasons)) {
+      await openRun(page, fragment)
+      assert.match(await page.locator('#story .now').innerText(), reason)
+    }
+  }),
+)
+
+browserTest('the caption of a mark names a no-op', () =>
+  withPage(async (page) => {
+    const captions = {
+      'lost-command.11': '0.1: a no-op in place of put color red, executed',
+      'lost-command.8': '0.1: put color red, executed; but a no-op at replica 1',
+    }
+    for (const [fragment, caption] of Object.entries(captions)) {
+      await openRun(page, fragment)
+      for (const key of ['ArrowLeft', 'ArrowLeft']) await page.locator('#graph-3').press(key)
+      assert.is(await page.locator('#chosen').innerText(), caption)
+    }
+  }),
+)
+
+browserTest('the caption of a mark follows the run', () =>
+  withPage(async (page) => {
+    await openRun(page, 'one-command')
+    await page.locator('#graph-3').press('ArrowLeft')
+    assert.is(await page.locator('#chosen').innerText(), '0.1: put color red, pre-accepted')
+    await finishChapter(page)
+    assert.is(await page.locator('#chosen').innerText(), '0.1: put color red, executed')
+  }),
+)
+
+browserTest('a crash during a beat meets the state that is shown', () =>
+  withPage(async (page) => {
+    await page.emulateMedia({ reducedMotion: 'no-preference' })
+    await page.clock.install()
+    await openRun(page, 'crash.3')
+    await page.clock.pauseAt(Date.now() + 3_600_000)
+    await page.locator('#next').click()
+    await untilShown(page, '4 of 5')
+    const phases = page.locator('.card:last-child small')
+    const shown = await phases.allTextContents()
+    await page.locator('#crash-1').click()
+    await page.clock.runFor(10_000)
+    assert.equal(await phases.allTextContents(), shown)
+  }),
+)
+
+browserTest('a tap on the message closes it, and presses nothing beneath it', () =>
+  withPage(async (page) => {
+    await page.setViewportSize({ width: 390, height: 720 })
+    await afterStep(page, 'run-3')
+    const box = await page.locator('#problem').boundingBox()
+    assert.ok(box !== null && box.height > 0)
+    await page.mouse.click(box.x + box.width / 2, box.y + box.height / 2)
+    assert.equal([await page.locator('#problem').textContent(), new URL(page.url()).hash], ['', '#run-3'])
+  }),
+)
+
+browserTest('Back leads to the previous chapter, and Step on its last beat keeps the link to the next', () =>
+  withPage(async (page) => {
+    await openRun(page, 'conflict')
+    await page.locator('#back').click()
+    await page.waitForURL(/#apart\.4$/)
+    await page.locator('#step').click()
+    await page.getByRole('link', { name: 'Next chapter' }).click()
+    await page.waitForURL(/#conflict$/)
+  }),
+)
+
+browserTest('a double click acts on one message', () =>
+  withPage(async (page) => {
+    for (const [button, action] of [
+      ['#drop-1', 'x1'],
+      ['#deliver-1', 'd1'],
+      ['#crash-1', 'c1'],
+    ] as const) {
+      await openRun(page, 'run-3_p0.color.red')
+      await page.locator(button).dblclick()
+      assert.is(new URL(page.url()).hash, `#run-3_p0.color.red_${action}`)
+    }
+  }),
+)
+
+browserTest('no label of the diagram is clipped on a phone', () =>
+  withPage(async (page) => {
+    await page.setViewportSize({ width: 390, height: 720 })
+    for (const fragment of ['cycle.5', 'lost-command.11']) {
+      await openRun(page, fragment)
+      const clipped = await page
+        .locator('#diagram text')
+        .evaluateAll((labels) =>
+          labels
+            .filter((label) => label.textContent.endsWith('…') || label.getBoundingClientRect().right > innerWidth)
+            .map(({ textContent }) => textContent),
+        )
+      assert.equal(clipped, [], fragment)
+    }
+  }),
+)
+
 browserTest('a run that is stuck says what it waits for', () =>
   withPage(async (page) => {
     const cases = {
-      'run-3_p0.color.red_s1_x1_x2_c0': 'No running replica knows 0.1 (put color red). Restart replica 0 to continue.',
+      'run-3_p0.color.red_s1_x1_x2_c0':
+        'No running replica knows 0.1 (put color red). Restart replica 0 to learn the outcome. ' +
+        'The others can go on: write something.',
       'run-3_c0_c1_c2': 'All replicas are down, so nothing can happen. Restart a majority of them.',
     }
     for (const [fragment, text] of Object.entries(cases)) assert.is(await afterStep(page, fragment), text)
@@ -190,6 +303,7 @@ browserTest('the keyboard keeps its focus', () =>
     assert.is(await focusAfter('#begin-5', '#crash-4'), 'begin-5')
     assert.is(await focusAfter('[href="#apart"]', '[href="#apart"][aria-current]'), '#apart')
     assert.is(await focusAfter('#next', '#back:enabled'), 'next')
+    await openRun(page, 'one-command.2')
     assert.is(await focusAfter('#back', '#back:disabled'), 'next')
     await openRun(page, 'apart.4')
     assert.is(await focusAfter('#next', '[href="#conflict"][aria-current]'), 'next')

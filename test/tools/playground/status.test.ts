@@ -18,6 +18,9 @@ const STATUSES = {
   'run-3_p0.k.a_p0.k.b_x1_x2_c0_r0_s40_p0.k.c_c1_s40': /^Nothing is left to execute\./,
   'run-3_p1.k.a_x2_x1_p1.k.b_c0_p2.k.c_s22': /1\.1, 2\.1, and 1\.2 .* number after the dot: put k a, then put k c,/,
   'run-3_c2_p0.k.v_s9_c0_c1_r2': 'No running replica knows 0.1 (put k v). Restart replicas 0 and 1 to continue.',
+  'run-3_p0.k.a_s9_n1.k_p1.k.b_s30_g2.k_s9':
+    /1\.2 \(put k b\) executed last, because it depends on 1\.1 \(increment k\).* agree: k is “b”\./,
+  'run-3_p0.k.a_p1.j.b_g2.k_s40': 'All commands have executed. Write something.',
   'run-3_c1_c2_p0.k.v_s1': 'Without a majority, 0.1 (put k v) cannot finish. Restart replicas 1 and 2.',
   'run-3_p0.k.v_w1_s50': 'A message waits for you under “Messages in flight”. Press Deliver, or Drop.',
 }

@@ -25,7 +25,8 @@ export const CRASH: Chapter = {
       'It asks replica 2 what it knows.': null,
     }),
     beat((script) => script.settle(), {
-      'Both have pre-accepted red, so replica 0 may already have acknowledged it. They therefore commit it.': (world) =>
+      'Both have pre-accepted red, so replica 0 may already have acknowledged it, and they cannot ask.': null,
+      'An acknowledged write must never be lost, so they commit red.': (world) =>
         values(world, 'color').endsWith('red red'),
     }),
     beat((script) => script.do({ kind: 'restart', replica: 0 }).settle(), {
@@ -55,7 +56,7 @@ export const LOST: Chapter = {
           .send('deliver', 'preAccept', 0, 2)
           .write(),
       sentences: {
-        'In 2019 Pierre Sutra found that EPaxos could lose commands. Here is how.': null,
+        'In 2019 Pierre Sutra found that EPaxos could lose commands.': null,
         'Replica 0 proposes red, but the replies are slow.': (world) => inFlight(world, 'preAcceptOk') === '1→0 2→0',
       },
     },
@@ -78,7 +79,8 @@ export const LOST: Chapter = {
           .until((world) => vote(world, 1, 0, 1) !== 'none')
           .write(),
       {
-        'Replica 1 also starts recovery, in ballot 5. Nothing is committed, so it votes for a no-op.': (world) =>
+        'Replica 1 also starts recovery, in ballot 5.': null,
+        'The proposer replies that red is unacknowledged, so replica 1 safely votes for a no-op.': (world) =>
           vote(world, 1, 0, 1) === '5 nothing' && results(world) === 'waits',
       },
     ),

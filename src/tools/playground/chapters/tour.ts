@@ -87,17 +87,31 @@ export class Tour {
     while (this.go());
   }
 
-  /** Performs a user action. Returns why it is impossible, or null on success. */
+  /**
+   * Performs a user action on the state that is shown, and drops the rest of the beat. Returns null on success. If the
+   * action is impossible, finishes the beat, and returns the reason.
+   */
   do(action: Action): string | null {
-    this.finish()
     const why = this.run.do(action)
-    if (why === null) this.isTakenOver = true
+    if (why === null) this.#takeOver()
+    else this.finish()
     return why
   }
 
   undo(): void {
-    this.finish()
     this.run.undo()
+    this.#takeOver()
+  }
+
+  /** Goes to the previous beat, which may be the last one of the previous chapter. */
+  async back(): Promise<void> {
+    if (this.chapter === null) return
+    const previous = this.beat === 0 ? CHAPTERS[CHAPTERS.indexOf(this.chapter) - 1] : undefined
+    await this.goTo(previous ?? this.chapter, (previous?.beats.length ?? this.beat) - 1)
+  }
+
+  #takeOver(): void {
+    this.pending.length = 0
     this.isTakenOver = true
   }
 

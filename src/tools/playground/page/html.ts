@@ -34,22 +34,27 @@ export function storyHtml(tour: Tour): string {
   }`
 }
 
-function takenHtml({ run }: Tour): string {
+function takenHtml({ run, chapter, beat }: Tour): string {
+  const onward = chapter?.beats.length === beat + 1 ? onwardHtml(chapter) : ''
   return `<p class="taken">You have left the script and control this run.</p>
 <p class="now">${htmlOf(statusOf(run.world) ?? 'Press Step or Play to continue.')}</p>
-<div class="moves">${button('return', 'Back to the chapter')}</div>`
+<div class="moves">${onward}${button('return', 'Back to the chapter')}</div>`
 }
 
 function movesHtml({ chapter, beat }: Tour): string {
   const beats = chapter?.beats ?? []
-  const next = chapter === null ? undefined : CHAPTERS[CHAPTERS.indexOf(chapter) + 1]
-  const back = button('back', 'Back', beat === 0 ? ' disabled' : '')
+  const back = button('back', 'Back', beat === 0 && chapter === CHAPTERS[0] ? ' disabled' : '')
   if (beat + 1 < beats.length) {
     const count = `<span class="soft">${beat + 1} of ${beats.length}</span>`
     return `<div class="moves chapter-moves">${button('next', 'Next', ' class="main"')}${back}${count}</div>`
   }
+  return `<div class="moves chapter-moves">${onwardHtml(chapter)}${back}</div>`
+}
+
+function onwardHtml(chapter: Tour['chapter']): string {
+  const next = chapter === null ? undefined : CHAPTERS[CHAPTERS.indexOf(chapter) + 1]
   const [link, title] = next === undefined ? ['run-3', 'Sandbox'] : [next.name, 'Next chapter']
-  return `<div class="moves chapter-moves"><a class="main" id="next" href="#${link}">${title} →</a>${back}</div>`
+  return `<a class="main" id="next" href="#${link}">${title} →</a>`
 }
 
 const INVITATION = `Write something at two replicas, then press Step repeatedly. Crash a replica, delay a message,

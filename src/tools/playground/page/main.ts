@@ -5,10 +5,9 @@ import { Drawing } from '../../dashboard/drawing/drawing.ts'
 import { type GraphInstance, Model } from '../../dashboard/model.ts'
 import { actionOf } from '../actions.ts'
 import { Tour } from '../chapters/tour.ts'
-import { type PlaygroundCommand, textOf } from '../command.ts'
+import type { PlaygroundCommand } from '../command.ts'
 import { diagramOf } from '../diagram.ts'
-import { statusOf } from '../status.ts'
-import { comesAfter, PHASES } from '../words.ts'
+import { captionOf, statusOf } from '../status.ts'
 import type { World } from '../world.ts'
 import { cardsHtml, chaptersHtml, formHtml, messagesHtml, storyHtml } from './html.ts'
 
@@ -24,6 +23,7 @@ export class Graph {
   readonly #drawing: Drawing
   readonly #story: HTMLElement
   #world: World | null = null
+  #chosen: GraphInstance | null = null
   /** The number of the world's events that were added to the model. */
   #added = 0
 
@@ -44,7 +44,7 @@ export class Graph {
       this.#model.clear()
       this.#added = 0
       this.#world = world
-      this.#story.textContent = HINT
+      this.#chosen = null
     }
     for (const event of events.slice(this.#added)) {
       // Before the Accept phase, replicas may disagree on the dependencies.
@@ -53,22 +53,15 @@ export class Graph {
     }
     this.#added = events.length
     this.#drawing.layout.spanMs = Math.max(MIN_SPAN_MS, LONGER * world.nowMs)
-    this.#draw()
-  }
-
-  #draw(): void {
-    this.#drawing.draw(Math.max(MIN_SPAN_MS / LONGER, this.#world?.nowMs ?? 0))
+    this.#describe(this.#chosen)
   }
 
   #describe(instance: GraphInstance | null): void {
-    const name = `${instance?.row}.${instance?.slot}`
-    const command = this.#world?.commandOf(name)
-    this.#story.textContent = HINT
-    if (this.#world === null || instance === null || command === undefined) return
-    const after = comesAfter(this.#world, name, instance.deps)
-    const order = after.length === 0 ? '' : `, depends on ${after.join(' and ')}`
-    this.#story.textContent = `${name}: ${textOf(command)}, ${PHASES[instance.phase]}${order}`
-    this.#draw()
+    this.#chosen = instance
+    const caption = this.#world === null || instance === null ? HINT : captionOf(this.#world, instance)
+    // Screen readers announce every replacement.
+    if (this.#story.textContent !== caption) this.#story.textContent = caption
+    this.#drawing.draw(Math.max(MIN_SPAN_MS / LONGER, this.#world?.nowMs ?? 0))
   }
 }
 
@@ -204,8 +197,9 @@ async function react(what: string): Promise<void> {
   if (word === 'step' || isPlaying) return step()
   if (word === 'undo') tour.undo()
   else if (word === 'begin') await tour.begin({ setup: { replicas: numbers[0] === 5 ? 5 : 3, rule: 'present' } })
-  else if (word === 'back' || word === 'return') {
-    if (tour.chapter !== null) await tour.goTo(tour.chapter, tour.beat - (word === 'back' ? 1 : 0))
+  else if (word === 'back') await tour.back()
+  else if (word === 'return') {
+    if (tour.chapter !== null) await tour.goTo(tour.chapter, tour.beat)
   } else if (word !== 'play') return show(tour.do(actionOf(word as Parameters<typeof actionOf>[0], numbers)))
   show()
 }
@@ -234,6 +228,9 @@ async function open(): Promise<void> {
 function listen(): void {
   document.addEventListener('click', (event) => {
     const target = event.target as Element
+    if (target === part('problem')) return show(null)
+    // After the first click of a double click, another button has moved under the pointer.
+    if (event.detail > 1 && target.closest('#messages, #cards') !== null) return
     const what = target.closest<HTMLElement>('[data-do]')?.dataset.do
     if (what !== undefined) react(what).catch(fail)
     const message = target.closest<SVGElement>('[data-message]')?.dataset.message
