@@ -48,6 +48,9 @@ import type { StateOptions } from './state.ts'
 
 const POLL_MS = 25
 
+/** A follower that closes waits at most this long for the members to learn that. */
+const LEAVE_MS = 250
+
 /** A follower has watchers for this long after their last request. They ask at least every 5 s. */
 const WATCHED_MS = 10_000
 
@@ -228,8 +231,11 @@ export class Follower implements Service, FollowerPort {
 
   async close(): Promise<void> {
     this.#isClosing = true
-    const endMs = this.#clock.now() + this.requestTimeoutMs
-    while (this.#relay.pending > 0 && this.#clock.now() < endMs) await pause(this.#clock, POLL_MS)
+    const sinceMs = this.#clock.now()
+    const waits = (count: number, maxMs: number) => count > 0 && this.#clock.now() - sinceMs < maxMs
+    this.#links.leave()
+    while (waits(this.#relay.pending, this.requestTimeoutMs) || waits(this.#links.leaving, LEAVE_MS))
+      await pause(this.#clock, POLL_MS)
     await this.#stop('the replica was closed before it could respond')
   }
 

@@ -48,6 +48,8 @@ export class MemberLinks {
   readonly problems = new Map<string, string>()
   /** The last round trip to each member, in ms. */
   readonly roundTripMs = new WeakMap<Connection, number>()
+  /** The number of members that have not responded to {@link leave} yet. */
+  leaving = 0
   readonly #options: MemberLinksOptions
   readonly #urls: ReplicaUrls
   readonly #links = new Map<string, Connection>()
@@ -157,6 +159,14 @@ export class MemberLinks {
     // Otherwise it would serve the data and admit the users of the old cluster for ever.
     const what = 'another cluster is at the URLs of this follower, as after a restore: start it again to follow that'
     this.#options.failed(new EpaxosError(ErrorCode.foreignCluster, what))
+  }
+
+  /** Tells the members that this follower stops cleanly. */
+  leave(): void {
+    for (const link of this.#links.values().filter(({ closed }) => !closed)) {
+      this.leaving++
+      link.send(encodeFollowRequest({ type: 'leave' }), () => this.leaving--)
+    }
   }
 
   close(): void {

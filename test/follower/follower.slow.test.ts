@@ -101,6 +101,7 @@ test('followers share a checkpoint, and a member keeps a log only for ten minute
   await single.crash(1)
   await single.advance(590_000)
   assert.ok(logBytes() > 0)
+  assert.is(single.replica(0).status().followers[0]?.isConnected, false)
   await single.advance(20_000)
   await single.replica(0).put('a', '1')
   assert.equal([logBytes(), single.replica(0).status().followers], [0, []])

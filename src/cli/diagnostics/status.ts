@@ -1,7 +1,7 @@
 import type { Status } from '../../consensus/node/base/requests.ts'
 import { CommandError } from '../../core/base/errors.ts'
 import { CommandExit } from '../../server/outcomes.ts'
-import { followersIn } from '../../tools/dashboard/followers.ts'
+import { followersIn, NOT_RESPONDING } from '../../tools/dashboard/followers.ts'
 import { ask, clientFlags, jsonOf, reported, type Target, targetOf } from '../base/http.ts'
 import { aligned, cut, mebibytes, printed } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
@@ -164,7 +164,8 @@ function followerText(
 }
 
 function followerLines(statuses: readonly Status[]): string[] {
-  return followersIn(statuses).map(({ name, source, ageMs }) => {
+  return followersIn(statuses).map(({ name, source, ageMs, missing }) => {
+    if (missing !== null) return `follower ${name}  warning: ${missing}; it ${NOT_RESPONDING}`
     const state = ageMs === null ? 'loading' : `${ageMs} ms behind`
     return `follower ${name}  ${state}, ${source === null ? 'source unknown' : `follows ${source}`}`
   })

@@ -59,7 +59,7 @@ export class Host<Machine extends StateMachine> {
     const { time, random, network } = this.#surroundings
     const clocks = new ProcessClock(time, random.next)
     const platform: ReplicaPlatform & FollowerPlatform = {
-      client: followerClient(clocks, random, reach),
+      client: followerClient(clocks, random, (url) => (this.#clocks === clocks ? reach(url) : null)),
       clock: clocks.clock,
       runtime: clocks.runtime,
       random: random.next,

@@ -1,3 +1,4 @@
+import { followersIn, NOT_RESPONDING } from './followers.ts'
 import type { ReplicaStatus } from './wire.ts'
 
 /** A health summary that needs no knowledge of the protocol. */
@@ -32,6 +33,8 @@ export function verdictOf(replicas: readonly Judged[], statuses: readonly Replic
   const [own] = statuses as [ReplicaStatus]
   const missing = replicas.filter(({ state }) => state !== 'up' && state !== SILENT)
   const warnings = statuses.flatMap(({ id, warnings = [] }) => warnings.map((text) => `Replica ${id}: ${text}.`))
+  for (const { name, missing } of followersIn(statuses))
+    if (missing) warnings.push(`Follower ${name} ${NOT_RESPONDING}.`)
   const details = [...missing.map(({ id, state }) => `Replica ${id} is ${state}.`), ...warnings]
   const [tone, sentence, meaning] = own.ready ? ofReady(own, replicas, missing) : ofNotReady(own, replicas)
   if (tone === 'good' && warnings.length > 0) return { tone: 'fair', sentence: WARNED, meaning, details }

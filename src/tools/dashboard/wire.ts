@@ -73,11 +73,13 @@ export interface ReplicaStatus {
   /** Warnings for the operator, and whether the cluster is read-only. Other versions may omit them. */
   readonly warnings?: readonly string[]
   readonly readOnly?: boolean
-  /** The followers that are connected to it. Other versions may omit them. */
+  /** The followers that it knows. Other versions may omit them. */
   readonly followers?: readonly {
     readonly name: string
     readonly ageMs: number | null
     readonly isStreaming: boolean
+    /** The time since the follower's last report, in ms. Release 0.7.0 omits it. */
+    readonly lastSeenMs?: number
   }[]
 }
 

@@ -2,10 +2,12 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import { untilShown, withPage } from '../../support/browser.ts'
+import { Cli, killAllCli, runCli } from '../../support/cli.ts'
 import { Replicas } from '../../support/clusters/replicas.ts'
 import { faultsOf } from '../../support/page-faults.ts'
+import { freePorts } from '../../support/ports.ts'
 import { requiring } from '../../support/requirements.ts'
-import { HANG_MS } from '../../support/until.ts'
+import { HANG_MS, until } from '../../support/until.ts'
 
 const test = suite('the live page in a browser')
 const browserTest = requiring(test, 'chromium')
@@ -51,6 +53,42 @@ browserTest('asks for the secret, shows the cluster, and explains an instance', 
       await page.locator('#replicas td:last-child', { hasText: /^–$/ }).nth(2).waitFor()
     })
   } finally {
+    await replicas.close()
+  }
+})
+
+test.after(killAllCli)
+
+browserTest('the page and epaxos status report followers that are killed or paused, but no clean stop', async () => {
+  const replicas = await Replicas.open({ count: 1, durability: 'fsync' })
+  try {
+    const ports = await freePorts(3)
+    const flags = ['--follow', replicas.url(0), '--warm-up-ms', '0', '--drain-timeout-ms', '0']
+    const followers = ports.map((port) => new Cli(['replica', ...flags, '--client', `127.0.0.1:${port}`]))
+    const [killed, paused, stopped] = followers as [Cli, Cli, Cli]
+    await until(() => replicas.replica(0).status().followers.length === 3, 'the followers')
+    paused.process.kill('SIGSTOP')
+    await Promise.all([killed.kill('SIGKILL'), stopped.kill('SIGTERM')])
+    await withPage(async (page) => {
+      await page.goto(replicas.url(0))
+      const rows = page.locator('#followers tbody tr')
+      await rows
+        .filter({ hasText: /last seen \d+ s ago/ })
+        .nth(1)
+        .waitFor()
+      assert.is(await rows.count(), 2)
+      const headline = await page.locator('#top').innerText()
+      const { stdout } = await runCli(['status', '--url', replicas.url(0)])
+      for (const port of ports.slice(0, 2)) {
+        assert.match(headline, new RegExp(`with warnings[^]*Follower \\S+:${port} .* is not responding`))
+        assert.match(stdout, new RegExp(`^follower \\S+:${port} .* warning: last seen \\d+ s ago`, 'm'))
+      }
+      assert.equal(await faultsOf(page), [])
+      paused.process.kill('SIGCONT')
+      await rows.filter({ hasText: 'replica 0' }).waitFor()
+    })
+  } finally {
+    await killAllCli()
     await replicas.close()
   }
 })

@@ -66,6 +66,17 @@ test('warnings raise no alarm, but a read-only cluster does', () => {
   assert.match(verdictAt([0, 1, 2], { readOnly: true }).sentence, 'read-only')
 })
 
+test('a follower is missing only if no member has heard from it', () => {
+  const seenAt = (...times: (number | undefined)[]) => {
+    const statuses = times.map((lastSeenMs, id) => {
+      const follower = { name: 'f', ageMs: 5, isStreaming: id === 0, ...(lastSeenMs && { lastSeenMs }) }
+      return status(id, { followers: [follower] })
+    })
+    return new HealthMeter().take(vitals(1, statuses)).verdict.tone
+  }
+  assert.equal([seenAt(9000, 9000, 9000), seenAt(9000, 900, 9000), seenAt(9000, undefined)], ['fair', 'good', 'good'])
+})
+
 test('a replica of another version may omit the warnings', () => {
   assert.is(new HealthMeter().take(vitals(1, [status(0, { replicas: MEMBERS })])).verdict.tone, 'good')
 })

@@ -162,7 +162,7 @@ export const ONLY_USERS: string =
   'this follower has no cluster secret, so it admits only users: add one at a member with `epaxos users add`, or ' +
   'give it that secret (--secret-file); if the members need no login, start it without the follower secret'
 
-/** A follower, as a member that it is connected to sees it. */
+/** A follower, as a member sees it. */
 export interface FollowerStatus {
   /** Its advertised URL, or else its host name. */
   readonly name: string
@@ -172,6 +172,9 @@ export interface FollowerStatus {
   readonly ageMs: number | null
   /** Whether this member is its source. */
   readonly isStreaming: boolean
+  readonly isConnected: boolean
+  /** The time since its last report, in ms. It reports once a second. */
+  readonly lastSeenMs: number
 }
 
 /**
@@ -320,7 +323,7 @@ export interface Status extends StatusMetrics {
   readonly secrets: readonly string[]
   /** Human-readable warnings for the operator. */
   readonly warnings: readonly string[]
-  /** The followers that are connected to this member. */
+  /** The followers that have reported to this member in the last 10 minutes, and have not stopped cleanly. */
   readonly followers: readonly FollowerStatus[]
   /** On a follower: the URL of its source, the age of its state in ms, and how often it has loaded a checkpoint. */
   readonly following: { readonly source: string | null; readonly ageMs: number | null; readonly loads: number } | null

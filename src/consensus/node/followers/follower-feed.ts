@@ -27,7 +27,7 @@ import { SharedCheckpoint } from './shared-checkpoint.ts'
 /** The size limit of the log: about 290,000 writes of 100 bytes. It takes at most an eighth of the memory budget. */
 const MAX_LOG_BYTES = 32 << 20
 
-/** A follower is listed for this long after its last report, and the log is kept, because it may come back. */
+/** After a follower's last report, the log is kept for this long. So is its entry, unless it has stopped cleanly. */
 const KEEP_MS = 600_000
 
 /**
@@ -76,13 +76,16 @@ export interface FollowerFeedOptions {
 }
 
 interface Follower {
+  readonly account: Account
+  /** Whether it has announced a clean stop. */
+  isLeaving?: true
   report: FollowerReport
   reportedMs: number
   stream: FollowerStream | null
 }
 
-function isSilent({ reportedMs }: Follower, nowMs: number): boolean {
-  return nowMs - reportedMs > SILENT_MS
+function isSilent({ account, reportedMs }: Follower, nowMs: number): boolean {
+  return account.isClosed || nowMs - reportedMs > SILENT_MS
 }
 
 export type FeedMetrics = Pick<Metrics, Extract<keyof Metrics, `followers${string}`>>
@@ -145,8 +148,9 @@ export class FollowerFeed {
       const nowMs = this.#options.clock.now()
       const follower = this.#followers.get(account)
       this.#askedMs = nowMs
-      if (request.type === 'keep') {
-        this.#keep(account, request, nowMs)
+      if (request.type === 'keep' || request.type === 'leave') {
+        if (request.type === 'keep') this.#keep(account, request, nowMs)
+        else if (follower !== undefined) follower.isLeaving = true
         return respond({ outcome: 'done', results: NOTHING })
       }
       if (request.type === 'open') return respond({ outcome: 'done', results: this.#open(account, request.from) })
@@ -170,7 +174,7 @@ export class FollowerFeed {
         throw new EpaxosError(ErrorCode.busy, `too many followers: the limit is ${MAX_FOLLOWERS}`)
       this.#forget(silent)
     }
-    this.#followers.set(account, Object.assign(known ?? { stream: null }, { report, reportedMs }))
+    this.#followers.set(account, Object.assign(known ?? { account, stream: null }, { report, reportedMs }))
     if (report.isWatched && node.notReady === null) this.#member.watches.keep()
     const maxBytes = Math.min(MAX_LOG_BYTES, (memoryBudget.limitBytes - memoryBudget.maxReplyBytes) / 8)
     const position = () => ({ epoch: this.#epochInfo.epoch, executed: this.#member.core.executed.runs })
@@ -223,7 +227,7 @@ export class FollowerFeed {
     this.#notReadyBeats = notReady === null ? 0 : this.#notReadyBeats + 1
     const isUnfit = notReady !== null && (this.#notReadyBeats > NOT_READY_BEATS || notReady.kind === 'outvoted')
     for (const [account, follower] of this.#followers) {
-      if (account.isClosed || this.#isGone(follower, nowMs)) this.#forget(account)
+      if (this.#isGone(follower, nowMs)) this.#forget(account)
       else if (isSilent(follower, nowMs)) this.#endStream(follower, ENDED)
       else if (isUnfit) this.#endStream(follower, new EpaxosError(ErrorCode.notReady, notReady.text))
     }
@@ -238,10 +242,11 @@ export class FollowerFeed {
     } else if (isUnfit) this.#options.flush()
   }
 
-  /** Whether it has been silent for long, or has reconnected: another of its name has reported since. */
+  /** Whether it has stopped cleanly, has been silent for long, or has reconnected: another of its name has reported since. */
   #isGone(follower: Follower, nowMs: number): boolean {
     if (!isSilent(follower, nowMs)) return false
     const isSuccessor = (other: Follower) => other.report.name === follower.report.name && !isSilent(other, nowMs)
+    if (follower.isLeaving) return true
     return nowMs - follower.reportedMs > KEEP_MS || this.#followers.values().some(isSuccessor)
   }
 
@@ -284,25 +289,27 @@ export class FollowerFeed {
     stream.end(error)
   }
 
-  /** The connected followers. */
+  /** The followers that are connected, or were lost recently. */
   get status(): FollowerStatus[] {
     const nowMs = this.#options.clock.now()
-    return Array.from(this.#followers.values(), ({ report: { name, known, ageMs }, reportedMs, stream }) => ({
+    return Array.from(this.#followers.values(), ({ account, report: { name, known, ageMs }, reportedMs, stream }) => ({
       name,
       known,
       // A follower that has stopped reporting has presumably stopped applying.
       ageMs: ageMs === null ? null : Math.round(ageMs + Math.max(nowMs - reportedMs - 2 * REPORT_MS, 0)),
       isStreaming: stream !== null,
+      isConnected: !account.isClosed,
+      lastSeenMs: Math.round(nowMs - reportedMs),
     }))
   }
 
   /** The names of the connected followers that do not support a version. */
   lacking(version: ClusterVersion): string[] {
-    return this.status.flatMap(({ name, known }) => (supports(known, version) ? [] : name))
+    return this.status.flatMap(({ name, known, isConnected }) => (isConnected && !supports(known, version) ? name : []))
   }
 
   get metrics(): FeedMetrics {
-    const all = this.status
+    const all = this.status.filter(({ isConnected }) => isConnected)
     return {
       followers: all.length,
       followersMaxAgeMs: Math.max(0, ...all.map(({ ageMs }) => ageMs ?? 0)),

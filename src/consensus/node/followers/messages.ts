@@ -55,6 +55,8 @@ export type FollowRequest =
   | { readonly type: 'open'; readonly from: Position | null }
   /** One credit for a {@link Piece}. `sentMs` is an integer time of the follower, which the member only echoes. */
   | { readonly type: 'more'; readonly sentMs: number }
+  /** Announces a clean stop, after which the member does not list the follower as missing. */
+  | { readonly type: 'leave' }
 
 /** The response to `open`. */
 export interface StreamInfo {
@@ -81,7 +83,7 @@ export type Piece =
   /** Follows the last chunk of the checkpoint. */
   | { readonly type: 'checkpoint'; readonly info: EpochInfo; readonly executed: Executed }
 
-const REQUESTS = ['keep', 'open', 'more'] as const
+const REQUESTS = ['keep', 'open', 'more', 'leave'] as const
 const PIECES = ['entries', 'chunk', 'checkpoint'] as const
 
 const out = new ChunkWriter()
@@ -98,7 +100,7 @@ export function encodeFollowRequest(request: FollowRequest): Uint8Array {
     writeVersion(request.known)
     writeOptional(request.ageMs)
     out.u8(Number(request.isWatched))
-  } else {
+  } else if (request.type === 'open') {
     writeOptional(request.from?.epoch ?? null)
     const { prefix, runs = [] } = request.from?.executed ?? {}
     if (prefix !== undefined) writeExecuted({ prefix, runs: runs.slice(0, MAX_POSITION_RUNS) })
@@ -115,6 +117,7 @@ export function decodeFollowRequest(group: Uint8Array): FollowRequest {
     if (type === 'more') return { type, sentMs: from.u64() }
     if (type === 'keep')
       return { type, name: readText(from), known: readVersion(from), ageMs: readOptional(from), isWatched: !!from.u8() }
+    if (type === 'leave') return { type }
     if (type === undefined) throw malformed()
     const epoch = readOptional(from)
     return { type, from: epoch === null ? null : { epoch, executed: readExecuted(from, MAX_POSITION_RUNS) } }

@@ -57,10 +57,10 @@ function showReplicas(replicas: Health['replicas']): void {
 
 export function showFollowers(followers: readonly ShownFollower[]): void {
   the('followers').hidden = followers.length === 0
-  const rows = followers.map(({ name, source, ageMs }): Cell[] => [
+  const rows = followers.map(({ name, source, ageMs, missing }): Cell[] => [
     name,
     source === null ? '–' : `replica ${source}`,
-    asFigure(ageMs === null ? 'loading' : msText(ageMs)),
+    asFigure(missing ?? (ageMs === null ? 'loading' : msText(ageMs))),
   ])
   fillTable(the('followers'), ['follower', 'follows', asFigure('lag')], rows)
 }

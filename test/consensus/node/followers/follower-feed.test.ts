@@ -48,7 +48,12 @@ function setUp() {
     connect(name: string) {
       const account = memoryBudget.open()
       const report = { type: 'keep', name, known: members.clusterVersion, ageMs: 5, isWatched: false } as const
-      return { report: () => ask(account, report), load: () => ask(account, { type: 'open', from: null }) }
+      return {
+        report: () => ask(account, report),
+        load: () => ask(account, { type: 'open', from: null }),
+        leave: () => ask(account, { type: 'leave' }),
+        disconnect: () => account.close(),
+      }
     },
     /** Only these followers report meanwhile. */
     async pass(seconds: number, ...live: { report(): string }[]) {
@@ -80,6 +85,22 @@ test('one that stays away is listed for long enough to raise the alert, and agai
   await pass(20, live)
   assert.is(feed.metrics.followers, 1)
   assert.equal([frozen.report(), feed.metrics.followers], ['done', 2])
+})
+
+test('one whose connection closes is listed for ten minutes, unless it has left or come back', async () => {
+  const { feed, connect, pass } = setUp()
+  const [killed, left, restarted] = [connect('killed'), connect('left'), connect('restarted')]
+  for (const follower of [killed, left, restarted]) follower.report()
+  assert.equal([left.leave(), left.report(), connect('stranger').leave()], ['done', 'done', 'done'])
+  for (const follower of [killed, left, restarted]) follower.disconnect()
+  const successor = connect('restarted')
+  const listed = () => feed.status.map(({ name, isConnected, lastSeenMs }) => `${name} ${isConnected} ${lastSeenMs}`)
+  await pass(20, successor)
+  assert.equal(listed(), ['killed false 20000', 'restarted true 0'])
+  assert.equal([feed.metrics.followers, feed.metrics.followersMaxAgeMs], [1, 5])
+  assert.equal(feed.lacking({ format: 1000, machine: 0 }), ['restarted'])
+  await pass(590, successor)
+  assert.equal(listed(), ['restarted true 0'])
 })
 
 test('they keep no other follower out', async () => {
