@@ -443,7 +443,8 @@ export class Principal {
 
   /** Throws an `EpaxosError` with code `forbidden` unless the principal has the role for all keys. */
   requireRole(role: Role): void {
-    if (!this.roles.has(role)) throw forbidden(this.name)
+    if (this.roles.has(role)) return
+    throw forbidden(`${this.name}, whose roles are: ${this.roles.grants.map(grantText).join(' ') || 'none'}`)
   }
 
   /** Throws an `EpaxosError` if the command is not permitted (`forbidden`) or is invalid. */

@@ -366,7 +366,7 @@ export function ttlOf(query: string): SetOptions {
   if (seconds === 'keep') return { ttl: 'keep' }
   const ms = SECONDS.test(seconds) ? Math.round(Number(seconds) * 1000) : 0
   if (ms >= 1) return { ttl: { inMs: ms } }
-  throw malformed('invalid ttl: must be a number of seconds, at least 0.001, or keep')
+  throw malformed('invalid ttl: must be keep, or 0.001 to 999999999999 seconds with at most three decimals')
 }
 
 /** The response headers for a key: its ETag and, if it expires, its remaining TTL in seconds or `unknown`. */

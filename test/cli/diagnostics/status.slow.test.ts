@@ -99,11 +99,7 @@ test('names the journal and the peer server of each replica', async () => {
   })
   assert.equal(
     (await statusOf(fakes)).match(STACK)?.map((line) => line.trim()),
-    [
-      '0,2  journal file, peer server node',
-      '1  journal lmdb, peer server uws',
-      '3  journal none, peer server node',
-    ],
+    ['0,2  journal file, peer server node', '1  journal lmdb, peer server uws', '3  journal none, peer server node'],
   )
 })
 

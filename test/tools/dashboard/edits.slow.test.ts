@@ -215,6 +215,133 @@ dashboardTest('an edit survives Escape, a reload that the user cancels, and a co
   assert.is(await db().get('draft'), text)
 })
 
+const focused = (page: Page) => page.evaluate(() => document.activeElement?.id)
+
+/** Opens a new key, types into it, and waits for the conflict with another client's write. */
+async function beginConflict(page: Page, key: string): Promise<void> {
+  await db().put(key, 'a')
+  await openKey(page, key)
+  await page.locator('#value').fill('mine')
+  await db().put(key, 'first')
+  await says(page, CHANGED)
+}
+
+dashboardTest('“Save anyway” is refused once after another change, even with a double click', async (page) => {
+  const colour = () => page.locator('#edit-say').evaluate((say) => getComputedStyle(say).color)
+  await beginConflict(page, 'merged')
+  const second = `${'a line\n'.repeat(6)}second`
+  await db().put('merged', second)
+  await says(page, `string, ${second.length} bytes`)
+  await page.locator('#overwrite').click()
+  await says(page, /^(Saved|Not saved)/)
+  assert.is(await db().get('merged'), second)
+  assert.is(await message(page), 'Not saved. Another client has changed this key again.')
+  assert.ok(await page.locator('#rival-value').evaluate((area) => area.scrollHeight <= area.clientHeight))
+  await checkDialog(page, 'changed-again')
+  const ofError = await colour()
+
+  const isOffered = () => page.locator('#overwrite:enabled').waitFor()
+  await isOffered()
+  await db().put('merged', 'third')
+  await page.locator('#overwrite').hover()
+  await page.mouse.down()
+  await Promise.all([page.waitForResponse((response) => response.status() === 412), page.mouse.up()])
+  await says(page, /^Not saved/)
+  await isOffered()
+  await page.mouse.down({ clickCount: 2 })
+  await page.mouse.up({ clickCount: 2 })
+  assert.match(String(await message(page)), /^Not saved/)
+
+  await page.locator('#overwrite').press('Enter')
+  await says(page, /^Saved\.$/)
+  assert.equal([await db().get('merged'), await focused(page)], ['mine', 'save'])
+  assert.is.not(await colour(), ofError)
+})
+
+dashboardTest(
+  'a conflict says that the key has become a list, and its button that it deletes the list',
+  async (page) => {
+    await beginConflict(page, 'replaced')
+    await db().delete('replaced')
+    await run('rpush', 'replaced', 'job')
+    await says(page, 'Another client has replaced this key with a list.')
+    await page.getByRole('button', { name: 'Delete the list, and save' }).click()
+    await says(page, /^Not saved/)
+    await checkDialog(page, 'replaced')
+    await page.locator('#overwrite').click()
+    await says(page, /^Saved\.$/)
+    assert.is(await db().get('replaced'), 'mine')
+  },
+)
+
+dashboardTest('the TTL of a collection counts down while its rows stay put, until the key expires', async (page) => {
+  await run('rpush', 'expiring', 'first')
+  await run('expire', 'expiring', '900')
+  await openKey(page, 'expiring')
+  const summary = await page.locator('#key-summary').innerText()
+  const row = await page.locator('#elements tbody tr').elementHandle()
+  await run('rpush', 'expiring', 'second')
+  await page.locator('#key-summary', { hasNotText: summary }).waitFor()
+  assert.match(await page.locator('#key-summary').innerText(), /^list, 1 element, .* TTL \d+ s$/)
+  assert.ok(await row?.isVisible())
+  await run('pexpire', 'expiring', '1')
+  await says(page, 'This key no longer exists.')
+})
+
+dashboardTest('a new key is not reported as gone, and a TTL that is too precise gets its rule', async (page) => {
+  await page.route('**/browse/*', () => {})
+  await page.locator('#new').click()
+  await page.locator('#key').fill('1.5')
+  await page.locator('#save').click()
+  await says(page, /^Saved\.$/)
+  assert.is(await page.locator('#key-summary').textContent(), '')
+  await page.locator('#ttl').fill('1.2345678')
+  await page.locator('#save').click()
+  await says(page, 'at most three decimals')
+  await page.locator('#close').click()
+  await page.locator('#wanted').fill('1.5')
+  await page.locator('#wanted').press('Enter')
+  await untilShown(page.locator('#story'), 'Replica 0 proposed')
+  await page.locator('#prefix').fill('user/*')
+  await untilShown(page, 'Patterns do not work')
+})
+
+dashboardTest('a save to a replica that does not respond ends with an unknown outcome', async (page) => {
+  await db().put('stalled', 'a')
+  await openKey(page, 'stalled')
+  await page.locator('#value').fill('b')
+  await page.clock.install()
+  await saveSlowly(page)
+  await page.clock.fastForward(10_000)
+  await says(page, 'Outcome unknown')
+})
+
+dashboardTest('hidden tabs leave the connections of the browser to the visible one', async (page) => {
+  const setHidden = (tab: Page, hidden: boolean) =>
+    tab.evaluate((value) => {
+      // A headless browser hides no tab.
+      Object.defineProperty(document, 'hidden', { value, configurable: true })
+      Object.defineProperty(document, 'visibilityState', { value: value ? 'hidden' : 'visible', configurable: true })
+      document.dispatchEvent(new Event('visibilitychange'))
+    }, hidden)
+  await db().put('tabs', 'a')
+  await openKey(page, 'tabs')
+  await page.locator('#value').fill('b')
+  const tabs: Page[] = []
+  while (tabs.length < 5) {
+    const [tab] = await Promise.all([page.waitForEvent('popup'), page.evaluate(() => void open(location.href))])
+    tabs.push(tab)
+    await untilShown(tab, 'Cluster is healthy.')
+    await setHidden(tab, true)
+  }
+  await page.locator('#save').click()
+  await says(page, /^Saved\.$/)
+  const [first] = tabs as [Page]
+  assert.is(await first.title(), 'epaxos')
+  await setHidden(first, false)
+  await until(async () => (await first.title()).includes('healthy'), 'the stream to resume')
+})
+
 dashboardTest('the list starts each page at its top, and previews every value beside large ones', async (page) => {
   await Promise.all(
     Array.from({ length: 99 }, (_, i) => db().put(`page/${100 + i}`, i < 3 ? 'x'.repeat(1 << 20) : 'v')),
@@ -227,6 +354,7 @@ dashboardTest('the list starts each page at its top, and previews every value be
   await page.locator('#more').click()
   await untilShown(page.locator('#keys'), 'page/150')
   assert.is(await page.locator('#keys').evaluate((list) => list.scrollTop), 0)
+  assert.is(await focused(page), 'first')
 })
 
 dashboardTest('the list names other databases, and only applied writes count as recently written', async (page) => {
@@ -256,9 +384,15 @@ browserTest('a value that is saved while the agreed time is unknown keeps its TT
       await page.locator('#value').fill('edited')
       await Promise.all([three.stop(1), three.stop(2)])
       await says(page, 'TTL unknown')
+      await untilShown(page, 'No quorum')
+      await page.locator('#save').click()
+      await says(page, 'Not saved. Request refused')
+      await page.locator('#close').click()
       assert.is((await head())['epaxos-ttl'], 'unknown')
       await three.start(1)
       await three.ready()
+      await untilShown(page.locator('#unsaved'), 'The replica is ready again')
+      await page.locator('#unsaved button').click()
       await page.locator('#save').click()
       await says(page, /^Saved\.$/)
     })

@@ -125,6 +125,7 @@ browserTest('a user pages through each type of collection, on a phone and on a d
       await page.locator('#next-elements').click()
       assert.equal([...first, ...(await itemsOn(2))].sort(), [...items].sort())
       assert.is(await page.locator('#next-elements').isDisabled(), true)
+      assert.is(await page.evaluate(() => document.activeElement?.id), 'previous-elements')
       await page.locator('#previous-elements').click()
       assert.equal(await itemsOn(1), first)
       await page.locator('#close').click()
@@ -165,6 +166,7 @@ browserTest('a user can read and write what the roles allow, and gets advice for
   await withDashboard(replicas, async (page) => {
     await signIn(page, 'shop', 'correct horse')
     await untilShown(page.locator('#top'), 'It requires the read role for all keys.')
+    await untilShown(page.locator('#top'), 'whose roles are: write:shop/ read:prices/.')
     await untilShown(page.locator('#main'), 'You may not read these keys.')
     assert.equal(await faultsOf(page), [])
     await openKey(page, 'prices/tea')

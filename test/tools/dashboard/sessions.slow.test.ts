@@ -63,4 +63,22 @@ browserTest('a reload stays signed in, but Back after a sign-out at another repl
   }),
 )
 
+browserTest('a sign-in at a replica that is down fails, and is not repeated by itself', () =>
+  withPage(async (page) => {
+    await page.goto(replicas.url(2))
+    await page.locator('#secret').fill(SECRET)
+    await replicas.stop(2)
+    await page.locator('#secret').press('Enter')
+    await untilShown(page.locator('#sign-in'), 'The replica is not responding.')
+    assert.is(await page.evaluate(() => sessionStorage.length), 0)
+    await page.route('**/events', () => {}, { times: 1 })
+    await page.clock.install()
+    await page.locator('#secret').fill(SECRET)
+    await page.locator('#secret').press('Enter')
+    assert.equal([await page.locator('#enter').isDisabled(), await page.locator('#secret').isVisible()], [true, true])
+    await page.clock.fastForward(5000)
+    await untilShown(page.locator('#sign-in'), 'The replica is not responding.')
+  }),
+)
+
 test.run()

@@ -242,7 +242,7 @@ export class FollowerFeed {
     } else if (isUnfit) this.#options.flush()
   }
 
-  /** Whether it has stopped cleanly, has been silent for long, or has reconnected: another of its name has reported since. */
+  /** Whether it has stopped cleanly, has been silent for long, or has reconnected under the same name. */
   #isGone(follower: Follower, nowMs: number): boolean {
     if (!isSilent(follower, nowMs)) return false
     const isSuccessor = (other: Follower) => other.report.name === follower.report.name && !isSilent(other, nowMs)

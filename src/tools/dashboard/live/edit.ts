@@ -1,5 +1,5 @@
 import { storedKey } from '../../../store/encoding/databases.ts'
-import type { KeyPage } from '../key-page.ts'
+import { KEY_TYPES, type KeyPage } from '../key-page.ts'
 import { pathOf } from './key-encoding.ts'
 import { ask, Refusal } from './stream.ts'
 import { ABSENT, type Version, versionOf } from './version.ts'
@@ -31,6 +31,13 @@ export class Edit {
   base: Version | null
   /** A later version, which conflicts with the draft. */
   rival: Version | null = null
+  /**
+   * The only version that “Save anyway” may overwrite: the rival that was shown when the conflict began, or after the
+   * last refusal. The user may have overlooked a later one, because it arrives without any action.
+   */
+  seenRival: Version | null = null
+  /** Whether the key has changed again since the conflict began. */
+  #hasChangedAgain = false
   page: KeyPage | null = null
   /** The cursors of the pages from the first to the displayed one. */
   cursors: readonly string[] = ['0']
@@ -65,9 +72,21 @@ export class Edit {
 
   get message(): string {
     if (this.isWriting) return 'Writing…'
-    const conflict = this.rival === null ? '' : this.rival === ABSENT ? GONE : CHANGED
-    const state = this.#readProblem || conflict || (this.base === null ? 'Reading…' : this.base.notice)
-    return this.#outcome.includes(state) ? this.#outcome : `${this.#outcome} ${state}`.trim()
+    const state = this.#readProblem || `${this.#conflict} ${(this.rival ?? this.base)?.notice ?? 'Reading…'}`.trim()
+    return `${this.#outcome} ${state}`.trim()
+  }
+
+  /** Whether the message reports an error or a conflict. */
+  get isAlarming(): boolean {
+    return !this.isWriting && (this.failure !== null || this.#readProblem !== '' || this.rival !== null)
+  }
+
+  get #conflict(): string {
+    const { rival, page } = this
+    if (rival === null) return this.failure === 'changed' ? (this.key === null ? EXISTS : `${CHANGED}.`) : ''
+    if (rival === ABSENT || page === null) return GONE
+    if (rival.isCollection) return `Another client has replaced this key with a ${KEY_TYPES[page.type].name}.`
+    return `${CHANGED}${this.#hasChangedAgain ? ' again' : ''}.`
   }
 
   type(draft: Draft): void {
@@ -103,14 +122,33 @@ export class Edit {
     this.#onChange()
   }
 
-  async #fetch(key: Uint8Array, cursor: string): Promise<[KeyPage | null, Version]> {
+  /** Reloads a string. Of a collection it reloads only the TTL, so that the rows stay put while they are read. */
+  async refresh(): Promise<void> {
+    if (this.key === null || !this.base?.isCollection) return this.read()
+    const asked = this.#asked
+    const [page] = await this.#fetch(this.key, '0', 1).catch(() => [this.page])
+    if (asked !== this.#asked) return
+    if (page && page.type === this.page?.type) {
+      this.page = { ...this.page, ttlMs: page.ttlMs }
+      return this.#onChange()
+    }
+    this.cursors = ['0']
+    await this.read()
+  }
+
+  /** Replaces the errors of an outage that has ended. */
+  async recover(): Promise<void> {
+    if (this.failure === 'not_ready') this.#outcome = 'The replica is ready again: repeat your change.'
+    this.#onChange()
+    await this.read()
+  }
+
+  async #fetch(key: Uint8Array, cursor: string, limit = PAGE_ELEMENTS): Promise<[KeyPage | null, Version]> {
     // Both consistencies work without a quorum.
     const headers = this.#token === '' ? {} : { 'Epaxos-Token': this.#token }
     const query = `consistency=${this.#token === '' ? 'stale' : 'min'}`
     try {
-      const response = await ask(`${pathOf('browse', key)}?limit=${PAGE_ELEMENTS}&cursor=${cursor}&${query}`, {
-        headers,
-      })
+      const response = await ask(`${pathOf('browse', key)}?limit=${limit}&cursor=${cursor}&${query}`, { headers })
       const page = (await response.json()) as KeyPage
       const known = [this.base, this.rival].find((version) => version?.etag === page.etag)
       return [page, known ?? (await versionOf(page, () => ask(`${pathOf('kv', key)}?${query}`, { headers })))]
@@ -121,7 +159,7 @@ export class Edit {
   }
 
   #take(version: Version): void {
-    const { base } = this
+    const { base, rival } = this
     this.rival = null
     if (version.etag === base?.etag) return
     if (this.#isOwnWrite(version)) {
@@ -134,6 +172,8 @@ export class Edit {
       return this.#adopt(version)
     }
     this.rival = version
+    if (rival === null || this.seenRival === null || version === ABSENT) this.seenRival = version
+    this.#hasChangedAgain = rival !== null && (this.#hasChangedAgain || rival.etag !== version.etag)
     // A write whose outcome was unknown may turn out to have been applied.
     if (!version.isEditable || version === ABSENT || version.text !== this.draft.text || this.#changesTtl) return
     this.discard()
@@ -201,18 +241,19 @@ export class Edit {
     } catch (error) {
       this.failure = error instanceof Refusal ? error.code : ''
       const isUnknown = error instanceof Refusal ? error.isUnknown : error instanceof TypeError
-      const conflict = this.key === null ? 'This key already exists.' : CHANGED
-      const why = this.failure === 'changed' ? conflict : whyNot(error as Error)
+      if (this.failure === 'changed') this.seenRival = null
+      const why = this.failure === 'changed' ? '' : ` ${whyNot(error as Error)}`
       this.#outcome = isUnknown
         ? `Outcome unknown: the key may have been ${verb}, or may still be.`
-        : `Not ${verb}. ${why}`
+        : `Not ${verb}.${why}`
     }
     this.isWriting = false
     this.#onChange()
   }
 }
 
-const CHANGED = 'Another client has changed this key.'
+const EXISTS = 'This key already exists.'
+const CHANGED = 'Another client has changed this key'
 const GONE = 'This key has expired or been deleted. “Save anyway” creates it again, without its former TTL.'
 
 function whyNot(error: Error): string {

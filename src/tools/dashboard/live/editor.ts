@@ -1,8 +1,8 @@
 /** The dialog in which a key is viewed, edited or deleted. It only presents an {@link Edit}. */
 
-import { keySummary } from '../key-page.ts'
+import { KEY_TYPES, keySummary } from '../key-page.ts'
 import { Edit } from './edit.ts'
-import { element, replaceText, the } from './elements.ts'
+import { element, replaceText, rescueFocus, the } from './elements.ts'
 import { keyLabel } from './key-encoding.ts'
 import { showElements } from './key-pager.ts'
 import { ABSENT } from './version.ts'
@@ -25,8 +25,10 @@ export function startEditor(): void {
   the('edit').addEventListener('submit', (event) => {
     event.preventDefault()
     deleting = null
-    void opened?.save(event.submitter === the('overwrite') ? opened.rival : opened.base)
+    void opened?.save(event.submitter === the('overwrite') ? opened.seenRival : opened.base)
   })
+  // If the first click of a double click is refused, the second one would overwrite what the user has not read.
+  onClick('overwrite', (_, event) => event.detail > 1 && event.preventDefault())
   onClick('discard', (edit) => {
     edit.discard()
     if (edit.key === null) close()
@@ -77,9 +79,13 @@ export function editKey(key: Uint8Array): void {
   switchTo([...closed.keys()].find((edit) => edit.key?.join() === key.join()) ?? new Edit(key, show))
 }
 
-/** Reloads a string. A collection is loaded once, so that its rows stay put while they are read. */
 export async function refreshEditor(): Promise<void> {
-  if (!opened?.base?.isCollection) await opened?.read()
+  await opened?.refresh()
+}
+
+/** Call it when the replica is ready again. */
+export function recoverEdits(): void {
+  for (const edit of [...closed.keys(), opened]) void edit?.recover()
 }
 
 function close(): void {
@@ -126,6 +132,7 @@ function show(): void {
 
 function showEdit(edit: Edit): void {
   const { key, draft, base, rival, page } = edit
+  const focused = document.activeElement
   const isCollection = base?.isCollection ?? false
   const hasTtl = page !== null && page.ttlMs !== null
   const visible = {
@@ -146,15 +153,21 @@ function showEdit(edit: Edit): void {
   // An assignment would move the cursor.
   for (const [id, value] of Object.entries(values)) if (input(id).value !== value) input(id).value = value
   input('key').disabled = key !== null
+  input('overwrite').disabled = edit.seenRival === null
   input('key').readOnly = edit.isWriting
   input('value').readOnly = input('save').disabled = input('persist').disabled = !base?.isEditable
   input('ttl').disabled = !base?.isEditable || draft.removesTtl
   input('persist').checked = draft.removesTtl
-  const summary = page === null ? (base === null || key === null ? '' : 'This key no longer exists.') : keySummary(page)
+  const isGone = key !== null && (rival ?? base) === ABSENT
+  const summary = isGone ? 'This key no longer exists.' : page === null ? '' : keySummary(page)
+  const replaced = rival?.isCollection && page ? KEY_TYPES[page.type].name : null
+  replaceText(the('overwrite'), replaced === null ? 'Save anyway' : `Delete the ${replaced}, and save`)
   replaceText(the('key-name'), titleOf(edit))
   replaceText(the('key-summary'), summary)
   replaceText(the('ttl-label'), hasTtl ? 'New TTL in seconds (empty: keep it)' : 'TTL in seconds (empty: no expiry)')
   replaceText(the('question'), deleting === '*' ? 'Delete this key, whatever it holds by now?' : 'Delete this key?')
   replaceText(the('edit-say'), edit.message)
+  the('edit-say').classList.toggle('bad', edit.isAlarming)
   showElements(isCollection ? page : null, edit.cursors.length)
+  rescueFocus(focused, 'previous-elements', 'next-elements', 'save', 'close')
 }

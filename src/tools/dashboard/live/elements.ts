@@ -15,6 +15,12 @@ export function replaceText(node: Node, text: string): void {
   if (node.textContent !== text) node.textContent = text
 }
 
+/** If the control that had the focus has been hidden or disabled, focuses the first of these that is usable. */
+export function rescueFocus(focused: Element | null, ...ids: string[]): void {
+  const isUsable = (control: Element) => control.checkVisibility() && !control.matches(':disabled')
+  if (focused !== null && !isUsable(focused)) ids.map(the).find(isUsable)?.focus()
+}
+
 export type Cell = string | { readonly figure: string }
 
 /** Fills a table: a head, and a row for each of `rows`, whose first cell names it. */

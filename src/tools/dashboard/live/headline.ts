@@ -54,7 +54,7 @@ export function showRefused({ code, message }: Refusal): void {
     tone: 'fair',
     sentence: 'Cluster status is not available.',
     meaning: code === 'forbidden' ? 'It requires the read role for all keys. Keys that you may read are shown.' : '',
-    details: code === 'forbidden' ? [] : [`The replica reports: ${message}.`],
+    details: [`The replica reports: ${message}.`],
   })
 }
 

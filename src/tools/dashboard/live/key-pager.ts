@@ -9,12 +9,12 @@ const MAX_CHARACTERS = 1000
 /** Further rows of a page are omitted. Only stream entries with many fields reach this limit. */
 const MAX_ROWS = 5000
 
-let shownPage: KeyPage | null = null
+let shownElements: KeyPage['elements'] | undefined
 
 /** Shows one page of a collection in the dialog, or removes the elements for null. */
 export function showElements(page: KeyPage | null, number: number): void {
-  if (page === shownPage) return
-  shownPage = page
+  if (page?.elements === shownElements) return
+  shownElements = page?.elements
   if (page === null) return the('elements').replaceChildren()
   const rows = rowsOf(page, (text, base64) => keyText(bytesOf(text, base64), MAX_CHARACTERS))
   const shown = rows.slice(0, MAX_ROWS).map((row, i) => {

@@ -3,7 +3,7 @@ import { DATABASES, databasePrefix } from '../../../store/encoding/databases.ts'
 import { KEY_TYPES, type KeyPage } from '../key-page.ts'
 import type { Vitals } from '../wire.ts'
 import { editKey, editNewKey, refreshEditor } from './editor.ts'
-import { element, replaceText, the } from './elements.ts'
+import { element, replaceText, rescueFocus, the } from './elements.ts'
 import { isOld } from './headline.ts'
 import { bytesOf, keyLabel, locate, percentEncoded } from './key-encoding.ts'
 import { ask, Refusal } from './stream.ts'
@@ -121,11 +121,10 @@ async function askForKeys(): Promise<{ readonly keys: readonly Entry[]; readonly
 }
 
 function show(entries: readonly Entry[], nextQuery: string): void {
-  const isFirst = views.size === 0
+  const [isFirst, focused] = [views.size === 0, document.activeElement as HTMLElement]
   views = new Map(entries.map((entry) => [nameOf(entry), viewOf(entry, isFirst)]))
   const [list, items] = [the('keys'), [...views.values()].map(({ item }) => item)]
   if (items.length !== list.children.length || items.some((item, i) => item !== list.children[i])) {
-    const focused = document.activeElement as HTMLElement
     list.replaceChildren(...items)
     // A reinserted element loses the focus.
     if (list.contains(focused)) focused.focus()
@@ -134,6 +133,7 @@ function show(entries: readonly Entry[], nextQuery: string): void {
   next = /after(64)?=[^&]*/.exec(nextQuery)?.[0] ?? ''
   the('more').hidden = next === ''
   the('first').hidden = after === ''
+  rescueFocus(focused, 'first', 'more', 'prefix')
   showMessage(items.length === 0 ? emptyText() : '')
 }
 
@@ -143,6 +143,7 @@ function nameOf({ key, key64 }: Entry): string {
 
 function emptyText(): string {
   if (after !== '') return 'There are no more keys.'
+  if (/[*?]/.test(prefix())) return 'No keys with this prefix. Patterns do not work: enter only the start of a key.'
   if (prefix() !== '') return 'No keys with this prefix. To create one, choose “New key”.'
   if (database() > 0) return 'No keys in this database. To create one, choose “New key”.'
   return 'There are no keys yet. To create one, choose “New key”, or run: epaxos put greeting hello'

@@ -1,11 +1,11 @@
 import { followersIn } from '../followers.ts'
 import { HealthMeter } from '../health.ts'
 import type { StreamEvent, Vitals } from '../wire.ts'
-import { hasUnsavedEdits, startEditor } from './editor.ts'
+import { hasUnsavedEdits, recoverEdits, startEditor } from './editor.ts'
 import { the } from './elements.ts'
 import { showExplanation } from './explanation-panel.ts'
 import { addSteps, hotKeys, showMembers, startGraph } from './graph.ts'
-import { showLost, showRefused, showVerdict } from './headline.ts'
+import { isOld, showLost, showRefused, showVerdict } from './headline.ts'
 import { readKeys, showWritten, startKeys } from './keys.ts'
 import { showFollowers, showHealth } from './metrics.ts'
 import { endSession, forgetSecret, hasSecret, signIn, startSession } from './session.ts'
@@ -24,13 +24,16 @@ const SIGNED_OUT = 'You are signed out in this tab. Dashboards in other tabs sta
 const meter = new HealthMeter()
 /** The epoch, and the ids of the members by row. */
 let members = ''
+let wasReady = true
 
 function start(): void {
   void follow({
     onEvent: take,
     mustSignIn,
+    isSigningIn: () => !the('sign-in').hidden,
     lost: showLost,
     refused: (why) => {
+      if (isOld()) recoverEdits()
       showRefused(why)
       showWritten([])
       showParts({ cluster: false })
@@ -38,8 +41,9 @@ function start(): void {
   })
 }
 
-function mustSignIn(isKnown: boolean): void {
-  the('wrong').textContent = isKnown ? 'Invalid credentials.' : ''
+function mustSignIn(error: string): void {
+  the('wrong').textContent = error
+  the<HTMLButtonElement>('enter').disabled = false
   forgetSecret()
   showParts({ signIn: true })
   the('user').focus()
@@ -67,6 +71,8 @@ function takeVitals(vitals: Vitals): void {
   const [own] = vitals.replicas
   if (own === undefined) return
   showParts({})
+  if (own.ready && (isOld() || !wasReady)) recoverEdits()
+  wasReady = own.ready
   const ids = own.replicas.map(({ id }) => id)
   const now = `${own.epoch}: ${ids}`
   if (now !== members) showMembers(ids)
@@ -80,11 +86,11 @@ function takeVitals(vitals: Vitals): void {
 
 the('sign-in').addEventListener('submit', (event) => {
   event.preventDefault()
-  the('sign-in').hidden = true
+  the<HTMLButtonElement>('enter').disabled = true
   const [user, secret] = ['user', 'secret'].map((id) => the<HTMLInputElement>(id).value)
   signIn(user === '' ? `${secret}` : `${user}:${secret}`)
   the<HTMLInputElement>('secret').value = ''
-  the('notice').textContent = ''
+  the('notice').textContent = the('wrong').textContent = ''
   start()
 })
 the('sign-out').addEventListener('click', () => {
@@ -93,8 +99,7 @@ the('sign-out').addEventListener('click', () => {
 the('find').addEventListener('submit', (event) => {
   event.preventDefault()
   const wanted = the<HTMLInputElement>('wanted').value
-  const path = /^\d+\.\d+$/.test(wanted) ? `/${wanted}` : `?key=${encodeURIComponent(wanted)}`
-  void showExplanation(path, wanted)
+  void showExplanation(`?key=${encodeURIComponent(wanted)}`, wanted)
 })
 the('notice').textContent = startSession(hasUnsavedEdits)
 startGraph()

@@ -8,6 +8,9 @@ const MAX_PAUSE_MS = 8000
 /** The replica sends vitals every second; after this much silence it counts as unreachable. */
 const SILENT_MS = 5000
 
+/** A request fails if its response has not begun after this long. */
+const RESPONSE_MS = 10_000
+
 const UNAUTHORIZED = 401
 const UNKNOWN = 504
 
@@ -16,27 +19,41 @@ let wasAdmitted = false
 
 interface Listener {
   onEvent(event: StreamEvent): void
-  /** `isKnown`: whether credentials were sent. */
-  mustSignIn(isKnown: boolean): void
+  /** `error`: why the last sign-in has failed; empty if there was none. */
+  mustSignIn(error: string): void
+  /** Whether the user waits for the outcome of a sign-in, which is not retried. */
+  isSigningIn(): boolean
   /** The stream broke or could not be opened. It is retried automatically. */
   lost(why: string): void
   /** The replica refused the stream. It is retried automatically. */
   refused(why: Refusal): void
 }
 
-/** Follows the event stream, reconnecting as needed, until authentication is required. */
-export async function follow({ onEvent, mustSignIn, lost, refused }: Listener): Promise<void> {
+/**
+ * Follows the event stream, reconnecting as needed, until authentication is required. A hidden tab has no stream,
+ * because all tabs of a browser share six connections to a replica.
+ */
+export async function follow({ onEvent, mustSignIn, isSigningIn, lost, refused }: Listener): Promise<void> {
   let pauseMs = FIRST_PAUSE_MS
   for (;;) {
-    const silence = new Silence()
+    while (document.hidden) {
+      // The title would keep an old verdict.
+      document.title = 'epaxos'
+      await new Promise((resolve) => document.addEventListener('visibilitychange', resolve, { once: true }))
+    }
+    const [silence, hiding] = [new Silence(), new AbortController()]
+    document.onvisibilitychange = () => hiding.abort()
     try {
-      const response = await ask('/events', { signal: silence.signal })
+      const response = await ask('/events', { signal: AbortSignal.any([silence.signal, hiding.signal]) })
       pauseMs = FIRST_PAUSE_MS
       await readAll(response, onEvent, silence)
-      lost('The replica closed the connection')
+      throw new Error('The replica closed the connection')
     } catch (error) {
-      if (error instanceof Refusal && error.code === 'unauthorized') return mustSignIn(hasSecret())
+      if (hiding.signal.aborted) continue
+      if (error instanceof Refusal && error.code === 'unauthorized')
+        return mustSignIn(hasSecret() ? 'Invalid credentials.' : '')
       if (error instanceof Refusal) refused(error)
+      else if (isSigningIn()) return mustSignIn('The replica is not responding. Try again, or use another replica.')
       // Browsers give no details about a failed request.
       else lost(error instanceof TypeError ? 'Its address is unreachable' : (error as Error).message)
     } finally {
@@ -95,14 +112,18 @@ export class Refusal extends Error {
 
 /**
  * Sends a request to the replica that serves the page. The secret goes in a header, never in the URL. Rejects with a
- * `Refusal`, or with a `TypeError` if the replica is unreachable.
+ * `Refusal`, or with a `TypeError` if the replica is unreachable or does not respond in time.
  */
 export async function ask(path: string, options: RequestInit = {}): Promise<Response> {
   // A header holds bytes: those of the secret in UTF-8, each as one character.
   const bytes = String.fromCharCode(...new TextEncoder().encode(secret()))
   const headers = { ...options.headers, ...(bytes !== '' && { Authorization: `Bearer ${bytes}` }) }
+  const late = new AbortController()
+  const timer = setTimeout(() => late.abort(new TypeError('The replica is not responding')), RESPONSE_MS)
   // Relative: a proxy may serve the replica below a path.
-  const response = await fetch(`.${path}`, { ...options, headers })
+  const response = await fetch(`.${path}`, { signal: late.signal, ...options, headers }).finally(() =>
+    clearTimeout(timer),
+  )
   if (response.status !== UNAUTHORIZED) wasAdmitted = true
   else if (wasAdmitted) endSession(hasSecret() ? 'Your credentials are no longer valid.' : '')
   if (response.ok) return response

@@ -91,7 +91,7 @@ test('one whose connection closes is listed for ten minutes, unless it has left 
   const { feed, connect, pass } = setUp()
   const [killed, left, restarted] = [connect('killed'), connect('left'), connect('restarted')]
   for (const follower of [killed, left, restarted]) follower.report()
-  assert.equal([left.leave(), left.report(), connect('stranger').leave()], ['done', 'done', 'done'])
+  assert.equal([left.leave(), left.report(), connect('unlisted').leave()], ['done', 'done', 'done'])
   for (const follower of [killed, left, restarted]) follower.disconnect()
   const successor = connect('restarted')
   const listed = () => feed.status.map(({ name, isConnected, lastSeenMs }) => `${name} ${isConnected} ${lastSeenMs}`)
