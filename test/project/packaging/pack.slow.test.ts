@@ -181,7 +181,8 @@ withGit('installed from a git URL, it works as a command and as a library', () =
     const project = join(folder, 'project')
     mkdirSync(project)
     writeFileSync(join(project, 'package.json'), '{}')
-    await run(project, 'npm', 'install', '--prefer-offline', '--no-audit', '--no-fund', `git+${pathToFileURL(sources)}`)
+    const flags = ['--allow-git=root', '--prefer-offline', '--no-audit', '--no-fund']
+    await run(project, 'npm', 'install', ...flags, `git+${pathToFileURL(sources)}`)
     await assertExampleRuns(project)
     await assertClusterRuns(project)
   }),
