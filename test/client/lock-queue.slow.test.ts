@@ -220,6 +220,15 @@ test('a dead waiter that gets the lock delays the next one by its TTL, or until 
   }
 })
 
+test('a holder that has lost the lock without knowing it hands nothing over', async () => {
+  await using queue = await open()
+  const [holder, waiter] = await queue.pair()
+  await queue.db.put('locks/x/holder', 'another client', { ttlMs: TTL_MS })
+  await queue.assertOrder(holder)
+  assert.equal([waiter.lease, await queue.db.get('locks/x/holder')], [null, 'another client'])
+  waiter.stop.abort()
+})
+
 test('a waiter that gives up during a handover passes the lock on', async () => {
   for (const isBefore of [true, false]) {
     await using queue = await open()

@@ -134,11 +134,11 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: 'named || (await this.#findAhead())',
     to: 'named',
   }),
-  mutant('application: a holder hands over a lock that it has lost', 'waiters', {
-    file: 'client/lease.ts',
-    from: '        { key: keys.holder, equals: value },\n        { key: keys.waiting(next), equals: id },\n',
-    to: '',
-  }),
+  {
+    name: 'application: a holder hands over a lock that it has lost',
+    patches: [{ file: 'client/lease.ts', from: '        { key: keys.holder, equals: value },\n', to: '' }],
+    detector: { by: 'test', file: 'client/lock-queue.slow.test.ts' },
+  },
   mutant('application: a timer stays after it has fired', 'timers', {
     file: 'store/json/timer-table.ts',
     from: "if (action === 'fire') timers.remove(name, 0, name.length)",

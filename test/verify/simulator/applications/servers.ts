@@ -120,7 +120,7 @@ export function serveLibrary(webSockets: ClientWebSockets, wire: Wire): void {
 }
 
 /** Hides the users of a store from the servers: passwords are hashed on other threads, which no seed controls. */
-function withoutUsers(machine: StateMachine): StateMachine {
+export function withoutUsers(machine: StateMachine): StateMachine {
   const users = new Users()
   return new Proxy(machine, {
     get(target, name) {

@@ -20,7 +20,7 @@ import { assertFollows } from './leases.ts'
 import type { LibraryClient } from './library-client.ts'
 import { runtimeOf } from './runtime.ts'
 import { APP, type Inspector, type Scenario } from './scenario.ts'
-import { type Servers, serveLibrary } from './servers.ts'
+import { type Servers, serveLibrary, withoutUsers } from './servers.ts'
 import { type Dialled, openSocket } from './socket.ts'
 import { Wire } from './wire.ts'
 
@@ -210,6 +210,7 @@ export class Waiters implements Scenario {
       if (this.#world.replicas.every(({ run }) => run === null)) return null
       const run = new FollowerRun(new Host(this.#world, 'follower of contenders', this.#servers))
       const { follower, host } = run
+      Object.assign(follower, { machine: withoutUsers(follower.machine) })
       const runtime = runtimeOf(host.process, host.random)
       const webSockets = new ClientWebSockets(follower, new Accounts(follower, null, SILENT), SILENT, runtime)
       follower.onTurn(() => webSockets.flush())
