@@ -77,8 +77,10 @@ export function isKeyDue({ records }: Keyspace, record: number, timeMs: number):
  */
 export function expireAtAccess(keyspace: Keyspace, key: Uint8Array, nowMs: number, isRead: boolean): void {
   if (!keyspace.format.expiresAtAccess) return
+  // Outside the log, a read has only its stamp: `ExpiryTimes.passedMs` is that of an earlier group.
+  const ownMs = isRead && keyspace.format.hasReadingScripts ? commandTime(keyspace, nowMs) : accessTime(keyspace, nowMs)
   // A read need not be deterministic, so it also notices the keys whose expiry time has taken effect for others.
-  const timeMs = Math.max(accessTime(keyspace, nowMs), isRead && nowMs > 0 ? keyspace.expired.latestUs / 1000 : 0)
+  const timeMs = Math.max(ownMs, isRead && nowMs > 0 ? keyspace.expired.latestUs / 1000 : 0)
   if (nextDeadline(keyspace) > timeMs || deadlineOf(keyspace, key) > timeMs) return
   if (isRead) throw new KeyIsDue()
   expireDue(keyspace, key, timeMs)

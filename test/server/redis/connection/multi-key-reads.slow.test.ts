@@ -1,6 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { rolloverOf } from '../../../../src/consensus/node/epochs/changes.ts'
+import { FORMAT_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import type { CoreHandle } from '../../../../src/core/protocol/handle.ts'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
@@ -28,7 +29,12 @@ interface Fixture extends Sites {
 }
 
 /** Defines a test in which the keys `x:a` and `y:b` have the value `old`. */
-function withKeys(name: string, body: (fixture: Fixture) => Promise<void>, roundTripMs = LAN_MS): void {
+function withKeys(
+  name: string,
+  body: (fixture: Fixture) => Promise<void>,
+  roundTripMs = LAN_MS,
+  format = FORMAT_VERSION,
+): void {
   test(name, () =>
     withSites(
       async (cluster) => {
@@ -44,7 +50,7 @@ function withKeys(name: string, body: (fixture: Fixture) => Promise<void>, round
         await cluster.sleep(1000)
         await body({ ...cluster, site, read, write })
       },
-      { roundTripMs },
+      { roundTripMs, format },
     ),
   )
 }
@@ -87,12 +93,86 @@ withKeys('they create no instance', async ({ read, write, sleep }) => {
   assert.is((await read([mgetOf(1000)]))[1], 'probe')
 })
 
-withKeys('scripts, watched transactions and very large reads go through the log', async ({ read, sleep }) => {
+withKeys('watched transactions and very large reads go through the log', async ({ read }) => {
   assert.equal(await read('WATCH x:a; MULTI; MGET x:a y:b; EXEC'), [[['old', 'old']], 'log'])
   assert.is((await read([mgetOf(1100)]))[1], 'log')
-  await sleep(COLD_MS)
-  assert.equal(await read('EVAL_RO return(1) 2 x:a y:b'), [1, 'log'])
 })
+
+/** Returns its keys, and then the keys that its arguments name. */
+const GET_ALL = `local values = {}
+for _, key in ipairs(KEYS) do table.insert(values, redis.call('get', key)) end
+for _, key in ipairs(ARGV) do table.insert(values, redis.call('get', key)) end
+return values`
+
+/** Resolves with a function that calls {@link GET_ALL}, whose text all replicas have cached by then. */
+async function cachedScript({ read, sleep }: Fixture, name = 'EVAL_RO', text = GET_ALL) {
+  const call = (declared: readonly string[], others: readonly string[] = []) =>
+    read([[name, text, declared.length, ...declared, ...others]])
+  await call([])
+  await sleep(4 * COLD_MS)
+  return call
+}
+
+for (const [name, text] of [
+  ['EVAL_RO', GET_ALL],
+  ['EVAL', `#!lua flags=no-writes\n${GET_ALL}`],
+]) {
+  withKeys(`a read-only ${name} needs the log only for undeclared keys`, async (fixture) => {
+    await fixture.write('MSET {t}a 1 {t}b 2')
+    const call = await cachedScript(fixture, name, text)
+    assert.equal(await call([]), [[], 'probe'])
+    assert.equal(await call(['x:a']), [['old'], 'probe'])
+    assert.equal(await call(['x:a', 'y:b']), [['old', 'old'], 'probe'])
+    assert.equal(await call(['{t}a'], ['{t}b']), [['1', '2'], 'probe'])
+    assert.equal(await call(['x:a'], ['y:b']), [['old', 'old'], 'log'])
+  })
+}
+
+withKeys(
+  'a read-only script goes through the log below format 18',
+  async (fixture) => {
+    assert.equal(await (await cachedScript(fixture))(['x:a']), [['old'], 'log'])
+  },
+  LAN_MS,
+  17,
+)
+
+withKeys('a read-only script is repeated in the log if its key is written after the probe', async (fixture) => {
+  const call = await cachedScript(fixture)
+  const release = holdProbes(fixture.site)
+  const result = call(['x:a', 'y:b'])
+  await fixture.sleep(3)
+  await fixture.write('SET y:b new')
+  await fixture.sleep(5)
+  release()
+  assert.equal(await result, [['old', 'new'], 'log'])
+})
+
+withKeys('a read-only script outside the log does not see a due key that it has not declared', async (fixture) => {
+  const call = await cachedScript(fixture)
+  for (const { runner } of fixture.sites) runner.member.expiries.turned = () => {}
+  await fixture.write('SET {t}a 1; SET {t}b 2 PX 1000')
+  await fixture.sleep(500)
+  assert.equal(await call(['{t}a'], ['{t}b']), [['1', '2'], 'probe'])
+  await fixture.sleep(600)
+  assert.equal(await call(['{t}a'], ['{t}b']), [['1', null], 'log'])
+})
+
+for (const [place, scale] of Object.entries({ 'on a LAN': 1, 'across regions': 70 })) {
+  withKeys(
+    `keys with one hash tag count as one key, ${place}`,
+    async ({ read, write }) => {
+      for (const value of ['1', '2', '3']) {
+        await write(`MSET {t}a ${value} x:{t}b ${value}`)
+        assert.equal(await read('MGET {t}a x:{t}b {t}none'), [[value, value, null], 'probe'])
+      }
+      // The key `t` has the hash of the tag, but a writer of its namespace is not ordered with the others.
+      if (scale > 1)
+        for (const keys of ['{t}a t', 't {t}a', '{t}a {tt}a']) assert.is((await read(`MGET ${keys}`))[1], 'log')
+    },
+    LAN_MS.map((row) => row.map((ms) => scale * ms)),
+  )
+}
 
 withKeys('expensive ones go through the log, where no GET queues behind them', async ({ read, write, sleep }) => {
   await write([['SET', 'large', 'v'.repeat(1 << 20)]])
