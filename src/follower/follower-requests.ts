@@ -15,16 +15,9 @@ import {
 } from '../consensus/node/base/requests.ts'
 import type { PartOptions } from '../consensus/node/base/turn-part.ts'
 import { turnBudget } from '../consensus/node/checkpoints/slices.ts'
-import {
-  assertOnlyReads,
-  invalidMinRead,
-  queryInLog,
-  ResponseMetrics,
-  startsWithQuery,
-} from '../consensus/node/clients/client-requests.ts'
-import type { OwnedRead, ReadGroup } from '../consensus/node/clients/reads/read-groups.ts'
-import { Reads } from '../consensus/node/clients/reads/reads.ts'
-import { StaleReads } from '../consensus/node/clients/reads/stale-reads.ts'
+import { ResponseMetrics } from '../consensus/node/clients/client-requests.ts'
+import type { OwnedRead } from '../consensus/node/clients/reads/read-groups.ts'
+import { ReadRoutes, startsWithQuery } from '../consensus/node/clients/reads/routes.ts'
 import { Expiries } from '../consensus/node/clients/time/expiries.ts'
 import { ListingExpiries } from '../consensus/node/clients/time/listing-expiries.ts'
 import { readU32 } from '../core/base/bytes.ts'
@@ -57,10 +50,8 @@ export class FollowerRequests {
   watchedMs = Number.NEGATIVE_INFINITY
   readonly #options: FollowerRequestsOptions
   readonly #expiries: Expiries
-  readonly #listings: ListingExpiries
-  readonly #staleReads: StaleReads
+  readonly #routes: ReadRoutes
   readonly #group = new GroupReader()
-  readonly #reads: Reads
   readonly #budget: Budget
   /** The `min` reads that wait for the state. */
   #waiting: { readonly read: OwnedRead; readonly epoch: number; readonly slots: Vector }[] = []
@@ -81,20 +72,20 @@ export class FollowerRequests {
       core: { id: 0, peers: { alive: () => false, farthestMs: 0 } },
       members: 0,
     })
-    const time = () => this.#expiries.stampTime()
-    const parts = { ...options, proposals, time, diverts: (group: ReadGroup) => this.#expiries.diverts(group) }
-    this.#staleReads = new StaleReads({ ...parts, budget: turnBudget(options) })
-    const core = {
-      read: noQuorum,
-      countUnwritten: noQuorum,
-      unexecutedWriters: noQuorum,
-      executed: { vector: [] },
-      peers: { floorMs: 0 },
-      readUpTo: (read: OwnedRead, slots: Vector) => this.#waiting.push({ read, epoch: this.#state.info.epoch, slots }),
-    }
-    const listings = new ListingExpiries({ ...parts, expiries: this.#expiries, notReady: () => NO_VOTE })
-    this.#listings = listings
-    this.#reads = new Reads({ ...parts, core, holds: listings.holds.bind(listings) })
+    const parts = { ...options, proposals, expiries: this.#expiries }
+    const ageMs = () => options.clock.now() - (this.#state.freshMs as number)
+    this.#routes = new ReadRoutes({
+      ...parts,
+      listings: new ListingExpiries({ ...parts, notReady: () => NO_VOTE }),
+      budget: turnBudget(options),
+      time: () => this.#expiries.stampTime(),
+      ageMs,
+      // The time comes with the stream, so it may be as old as the state.
+      lagMs: () => Math.ceil(ageMs()),
+      upTo: (token) => decodeToken(token, { ...this.#state.info, clusterId: options.clusterId() }, this.#state.info.rows),
+      readUpTo: (read, slots) => this.#waiting.push({ read, epoch: this.#state.info.epoch, slots }),
+      forward: this.#forward.bind(this),
+    })
   }
 
   get #state(): FollowerState {
@@ -103,7 +94,7 @@ export class FollowerRequests {
 
   /** See `Requests.read`; a write has the mode `log`. */
   route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
-    const { notReady, notReadable } = this.#options
+    const { notReady, notReadable, machine, clock } = this.#options
     const isWatching = isWatch(group)
     const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
     const charge = requester.account?.flow.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
@@ -113,44 +104,21 @@ export class FollowerRequests {
     try {
       if (isWatching) {
         this.#state.watches.submit(group, counted)
-        this.watchedMs = this.#options.clock.now()
-      } else this.#dispatch(group, mode, counted, min, requester)
+        this.watchedMs = clock.now()
+      } else if (startsWithQuery(group, machine)) this.#routes.query(group, mode, counted, min, requester)
+      else this.#routes.submit(group, mode, counted, min, clock.now(), requester)
     } catch (error) {
       return counted(refusalBy(error))
     }
+    // The slots of a token are those of this epoch, which may have ended by the next turn.
+    if (mode === 'min') this.#routes.reads.turn()
     this.#options.arm()
   }
 
-  #dispatch(group: Uint8Array, mode: ReadMode, respond: Respond, min: string, requester: Requester): void {
-    const { machine, clock, clusterId } = this.#options
-    const { epoch, rows } = this.#state.info
-    const upTo = mode === 'min' ? decodeToken(min, { clusterId: clusterId(), epoch }, rows) : null
-    if (startsWithQuery(group, machine)) {
-      if (mode === 'log') throw queryInLog()
-      if (mode === 'linearizable' || mode === 'ordered') {
-        this.#listings.forgetScans()
-        this.#forward(group, 'linearizable', respond, requester)
-      } else this.#reads.query(group, upTo ?? (mode === 'local' ? mode : 'stale'), respond, requester)
-    } else if (upTo !== null) {
-      if (!this.#reads.submit(group, clock.now(), upTo, respond, false, requester)) throw invalidMinRead(group, machine)
-    } else if (mode === 'stale' || (mode === 'local' && !this.#mayBeDue(group)))
-      this.#staleReads.submit(group, respond, requester, mode === 'stale')
-    else this.#forward(group, mode, respond, requester)
-    // The slots are those of this epoch, which may have ended by the next turn.
-    if (upTo !== null) this.#reads.turn()
-  }
-
-  /** The time comes with the stream, so it may be as old as the state. */
-  #mayBeDue(group: Uint8Array): boolean {
-    const ageMs = this.#options.clock.now() - (this.#state.freshMs as number)
-    return this.#expiries.mayBeDue(group, undefined, Math.ceil(ageMs))
-  }
-
   #forward(group: Uint8Array, mode: ReadMode, respond: Respond, requester: Requester): void {
-    const { relay, machine, refusal } = this.#options
-    const { login, stream, onlyReads, account } = requester
+    const { relay, refusal } = this.#options
+    const { login, stream, account } = requester
     if (login === undefined) throw refusal('this request')
-    if (onlyReads === true) assertOnlyReads(group, machine)
     // Only the log keeps the order of several reads for a remote client.
     const isQuorumRead = mode === 'linearizable' || (mode !== 'log' && readU32(group, GROUP_COUNT_AT) === 1)
     const consistency = isQuorumRead ? 'linearizable' : 'log'
@@ -163,12 +131,12 @@ export class FollowerRequests {
   readStale(command: Uint8Array): Uint8Array {
     const reason = this.#options.notReadable()
     if (reason !== null) throw new CommandError(ErrorCode.notReady, 'refused', reason.text)
-    return this.#staleReads.read(command)
+    return this.#routes.staleReads.read(command)
   }
 
   /** Serves the reads that the state now allows. */
   turn(state: FollowerState, nowMs: number): void {
-    const reads = this.#reads
+    const { reads, staleReads } = this.#routes
     this.#expiries.turned(nowMs)
     if (reads.hasWork) {
       this.#waiting = this.#waiting.filter(({ read, epoch, slots }) => {
@@ -181,7 +149,7 @@ export class FollowerRequests {
       reads.poll(nowMs)
       if (reads.pending) this.#options.arm()
     }
-    if (this.#staleReads.hasWork) this.#staleReads.run()
+    if (staleReads.hasWork) staleReads.run()
     state.watches.turned(nowMs)
   }
 
@@ -189,11 +157,7 @@ export class FollowerRequests {
   abandon(message: string): void {
     const { relay, replicator } = this.#options
     this.#waiting = []
-    for (const part of [relay, this.#reads, this.#staleReads, replicator.state?.watches])
+    for (const part of [relay, this.#routes.reads, this.#routes.staleReads, replicator.state?.watches])
       part?.abandon(ErrorCode.closed, message)
   }
-}
-
-function noQuorum(): never {
-  throw new Error('a follower must not start a quorum read')
 }

@@ -1,14 +1,11 @@
 import { readU32 } from '../../../core/base/bytes.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
-import type { Vector } from '../../../core/engine/engine.ts'
-import { FootprintBuilder } from '../../../core/engine/footprint.ts'
 import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { Clock } from '../../base/clock.ts'
-import { decodeToken, encodeToken, readToken } from '../../codec/token.ts'
+import { encodeToken, readToken } from '../../codec/token.ts'
 import type { Executor } from '../../execution/executor.ts'
-import { encodeGroup, GROUP_COUNT_AT, GROUP_HEADER_BYTES } from '../../execution/groups.ts'
+import { encodeGroup, GROUP_COUNT_AT } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
-import { prepareGroup } from '../../execution/prepare-group.ts'
 import { limitsWithin, SESSION_LIMITS } from '../../execution/sweep.ts'
 import { isWatch } from '../../execution/watch.ts'
 import { DurationHistogram } from '../../metrics/durations.ts'
@@ -20,7 +17,6 @@ import {
   type Consistency,
   type EpochInstance,
   type GroupResponse,
-  MAX_LOCAL_AGE_MS,
   notReadyRefusal,
   type ReadMode,
   type Requester,
@@ -33,6 +29,7 @@ import { probedLate } from './reads/read-groups.ts'
 import type { Freshness } from './reads/readiness.ts'
 import type { Reads } from './reads/reads.ts'
 import { withRepeats } from './reads/repeats.ts'
+import { type ReadRoutes, startsWithQuery } from './reads/routes.ts'
 import type { StaleReads } from './reads/stale-reads.ts'
 import type { AgreedTime } from './time/agreed-time.ts'
 import type { Expiries } from './time/expiries.ts'
@@ -53,8 +50,9 @@ export interface ServingParts {
   }
   readonly core: Pick<CoreStatus, 'executed' | 'floor' | 'quorums' | 'peers'>
   readonly executor: Pick<Executor, 'unfinished'>
-  readonly expiries: Pick<Expiries, 'before' | 'mayBeDue'>
+  readonly expiries: Pick<Expiries, 'mayBeDue'>
   readonly proposals: Proposals
+  readonly routes: ReadRoutes
   readonly reads: Reads
   readonly staleReads: StaleReads
   readonly time: Pick<AgreedTime, 'knownUntilMs'>
@@ -81,7 +79,7 @@ interface Availability {
 
 /**
  * The single entry point of client requests into a replica, across all its epochs. A request is refused here, waits
- * for a change of epoch, or is routed to the part that serves it. The response returns in this order:
+ * for a change of epoch, or is passed to `ReadRoutes`. The response returns in this order:
  *
  * 1. `Executor` executes an instance of this replica, and passes its results to `Proposer.executed`. For a read that
  * bypasses the log, the core reports that the state may be read, and `Reads` applies the commands.
@@ -179,16 +177,10 @@ export class ClientRequests {
     if (typeof requester.stream === 'object') this.#streams.carries(requester.stream.chain, group.length)
     try {
       if (isWatching) serving.watches.submit(group, counted)
-      else if (isQuery)
-        dispatchQuery(
-          serving,
-          group,
-          mode === 'local' && this.#isFresh ? mode : consistency,
-          this.#holdingAgain(group, mode, counted, min, requester),
-          min,
-          requester,
-        )
-      else if (isSteady) this.#dispatch(serving, group, mode, counted, min, nowMs, requester)
+      else if (isQuery) {
+        if (serving.state.isSuspended) throw new EpaxosError(ErrorCode.notReady, DISK_FULL.text)
+        serving.routes.query(group, mode, this.#holdingAgain(group, mode, counted, min, requester), min, requester)
+      } else if (isSteady) serving.routes.submit(group, mode, counted, min, nowMs, requester)
       else this.#dispatchOrHold(serving, group, mode, counted, min, nowMs, requester)
     } catch (error) {
       return counted(refusalBy(error))
@@ -259,10 +251,6 @@ export class ClientRequests {
     return this.#serving?.freshness.ageMs(this.#clock.now()) ?? null
   }
 
-  get #isFresh(): boolean {
-    return (this.ageMs ?? Number.POSITIVE_INFINITY) <= MAX_LOCAL_AGE_MS
-  }
-
   /** Why a request with this consistency is refused now, or null. The later stages do not check this again. */
   #whyNot(consistency: Consistency): NotReady | null {
     if (consistency === 'log' || consistency === 'linearizable') return this.#replica.notReady
@@ -284,36 +272,12 @@ export class ClientRequests {
     const mayHold = mode !== 'min' || this.#replica.notReady === null
     const seemsExpired = () => mode !== 'min' && to.expiries.mayBeDue(group, Math.floor(this.#clock.wall()))
     if (!mayHold || !to.timeHold.mustHold(group, seemsExpired))
-      return this.#dispatch(to, group, mode, respond, min, nowMs, requester)
+      return to.routes.submit(group, mode, respond, min, nowMs, requester)
     to.timeHold.hold(group, respond, (copy, sinceMs) =>
-      this.#dispatch(to, copy, mode, probedLate(respond), min, sinceMs, requester),
+      to.routes.submit(copy, mode, probedLate(respond), min, sinceMs, requester),
     )
   }
 
-  /** @param nowMs when the request arrived: its timeout counts from then */
-  #dispatch(
-    to: ServingParts,
-    group: Uint8Array,
-    mode: ReadMode,
-    respond: Respond,
-    min: string,
-    nowMs: number,
-    requester: Requester,
-  ): void {
-    if (mode === 'min') {
-      if (to.reads.submit(group, nowMs, upTo(to, min), respond, false, requester)) return
-      throw invalidMinRead(group, to.options.machine)
-    }
-    const isLocal = mode === 'local' && this.#isFresh
-    if (isLocal && !to.expiries.mayBeDue(group)) return to.staleReads.submit(group, respond, requester, false)
-    // A read of an expired key goes through the log, where the key is deleted first.
-    const mayBypassLog = mode !== 'log' && to.expiries.before(group) === null
-    const { sinceMs = nowMs } = requester
-    if (mayBypassLog && to.reads.submit(group, sinceMs, null, respond, mode !== 'linearizable', requester)) return
-    if (requester.onlyReads === true) assertOnlyReads(group, to.options.machine)
-    const origin = requester.isRepeat === true ? 'carried' : 'client'
-    to.proposals.submit(group, nowMs, respond, requester, sinceMs + to.options.requestTimeoutMs, origin)
-  }
 }
 
 /**
@@ -322,40 +286,6 @@ export class ClientRequests {
  */
 function mayWait(mode: ReadMode, { origin }: Requester, isWatching: boolean): boolean {
   return origin === undefined && (isWatching || (mode !== 'stale' && mode !== 'min'))
-}
-
-/** Dispatches a group of queries. Throws an `EpaxosError` if it is refused immediately. */
-function dispatchQuery(
-  to: ServingParts,
-  group: Uint8Array,
-  consistency: Consistency | 'local',
-  respond: Respond,
-  min: string,
-  requester: Requester,
-): void {
-  if (consistency === 'log') throw queryInLog()
-  if (to.state.isSuspended) throw new EpaxosError(ErrorCode.notReady, DISK_FULL.text)
-  to.reads.query(group, consistency === 'min' ? upTo(to, min) : consistency, respond, requester)
-}
-
-export function queryInLog(): EpaxosError {
-  return new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
-}
-
-export function invalidMinRead(group: Uint8Array, machine: StateMachine): EpaxosError {
-  assertOnlyReads(group, machine)
-  return new EpaxosError(ErrorCode.badCommand, 'invalid min read: a command must read 1 to 512 keys')
-}
-
-/** Throws an `EpaxosError` with code `bad_command` if the group may write. */
-export function assertOnlyReads(group: Uint8Array, machine: StateMachine): void {
-  if (prepareGroup(Uint8Array.from(group), machine, new FootprintBuilder(), null).writeCommands > 0)
-    throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: send this command with call or propose')
-}
-
-/** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */
-function upTo({ clusterId, epoch, core }: ServingParts, token: string): Vector {
-  return decodeToken(token, { clusterId: clusterId ?? '', epoch }, core.quorums.replicas)
 }
 
 /** Counts responses by outcome, and measures the latency of those that are done. */
@@ -391,9 +321,4 @@ export class ResponseMetrics {
     const [refused, unknown] = [Object.fromEntries(this.#refused), Object.fromEntries(this.#unknown)]
     return { done: this.#done, refused, unknown, responseMs: this.#durations }
   }
-}
-
-/** Whether the group starts with a query. If so, it must contain only queries. */
-export function startsWithQuery(group: Uint8Array, { keyspace }: Pick<StateMachine, 'keyspace'>): boolean {
-  return keyspace?.queries.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
 }

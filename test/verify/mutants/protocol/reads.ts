@@ -8,7 +8,7 @@ const MULTI_KEY_TESTS = { by: 'test', file: 'server/redis/connection/multi-key-r
 
 const UNCHECKED = {
   file: NODE_READS,
-  from: ' && this.#options.core.countUnwritten(reads, orderedSince as Vector) === reads.length',
+  from: ' && this.#options.core?.countUnwritten(reads, orderedSince as Vector) === reads.length',
   to: '',
 }
 
@@ -255,7 +255,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read of several keys bypasses the log across regions',
     patches: [
-      { file: NODE_READS, from: 'upTo !== null || core.peers.floorMs === 0', to: 'true' },
+      { file: NODE_READS, from: 'upTo !== null || core?.peers.floorMs === 0', to: 'true' },
       { file: 'server/redis/commands/data.ts', from: 'needsLog: keys.length > 1', to: 'needsLog: false' },
     ],
     detector: MULTI_KEY_TESTS,

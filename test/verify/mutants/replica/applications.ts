@@ -85,17 +85,17 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: "isWatching ? 'linearizable' : mode === 'local' ? 'stale' : consistency",
   }),
   mutant('local read: an expired key is visible', 'local', {
-    file: 'consensus/node/clients/client-requests.ts',
-    from: ' && !to.expiries.mayBeDue(group)',
+    file: 'consensus/node/clients/reads/routes.ts',
+    from: ' && !expiries.mayBeDue(group, undefined, lagMs())',
     to: '',
   }),
   mutant('local read: no key expires without a majority', 'unnoticed cut', {
-    file: 'consensus/node/clients/client-requests.ts',
-    from: '!to.expiries.mayBeDue(group)',
-    to: 'to.expiries.before(group) === null',
+    file: 'consensus/node/clients/reads/routes.ts',
+    from: '!expiries.mayBeDue(group, undefined, lagMs())',
+    to: 'expiries.before(group) === null',
   }),
   mutant('local read: the state may have any age', 'unnoticed cut', {
-    file: 'consensus/node/clients/client-requests.ts',
+    file: 'consensus/node/clients/reads/routes.ts',
     from: '<= MAX_LOCAL_AGE_MS',
     to: '>= 0',
   }),

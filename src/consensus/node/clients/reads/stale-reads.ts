@@ -10,17 +10,16 @@ import { addFootprint, addTime, callApply, isInUserCode } from '../../../executi
 import { ANY_REQUESTER, type GroupResponse, type Respond, refusalBy } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { AppliedReads, awaitRoom, GONE, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue } from './read-groups.ts'
+import type { ReadsOptions } from './reads.ts'
 
 const REENTERED = 'invalid stale read: must not be called by a state machine or a logger, which run inside a replica'
 
 type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'mayLag'>
 
-interface StaleReadsOptions
-  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'notReady'> {
+export interface StaleReadsOptions
+  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'notReady'>, Pick<ReadsOptions, 'seesDue' | 'toLog'> {
   /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
   readonly budget: Budget
-  /** See `Expiries.diverts`. */
-  readonly diverts: (group: ReadGroup) => boolean
 }
 
 /**
@@ -68,21 +67,22 @@ export class StaleReads implements TurnPart {
 
   /** Starts a new turn: serves waiting groups until the budget is spent. */
   run(): void {
-    const { budget, arm, diverts } = this.#options
+    const { budget, arm } = this.#options
     budget.renew()
-    while (this.#granted.length > 0 && !budget.spent) {
-      const group = this.#granted.shift() as ReadGroup
-      this.#large.close(group)
-      if (group.mayLag || !diverts(group)) this.#serve(group)
-    }
+    while (this.#granted.length > 0 && !budget.spent) this.#resume(this.#granted.shift() as ReadGroup)
     for (const group of this.#waiting.groups) {
       if (budget.spent) break
-      this.#waiting.close(group)
-      if (group.mayLag || !diverts(group)) this.#serve(group)
+      this.#resume(group)
     }
     this.hasWork = this.#waiting.groups.size + this.#granted.length > 0
     if (this.hasWork) arm()
     else this.#applied.drained()
+  }
+
+  #resume(group: ReadGroup): void {
+    group.queue.close(group)
+    if (group.mayLag || !this.#options.seesDue(group)) this.#serve(group)
+    else this.#options.toLog(group)
   }
 
   #serve(read: StaleRead): void {

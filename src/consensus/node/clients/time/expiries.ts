@@ -7,7 +7,7 @@ import type { ExpiryChecks, MachineExpiries, StateMachine } from '../../../execu
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
-import { type ReadGroup, repeatInLog } from '../reads/read-groups.ts'
+import type { ReadGroup } from '../reads/read-groups.ts'
 import { DueRounds, type DueRoundsOptions, type Round } from './due-rounds.ts'
 
 /** The number of commands per round. Clients briefly wait for a round. */
@@ -141,16 +141,14 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   /**
-   * Proposes a group of reads that has waited, if it would now see a key that was due when it arrived, or whose expiry
-   * time has taken effect for other keys. Returns whether it has taken the group over.
+   * Whether a group of reads that has waited would now see a key that was due when it arrived, or whose expiry time has
+   * taken effect for other keys.
    */
-  diverts(group: ReadGroup): boolean {
+  seesDue(group: ReadGroup): boolean {
     const { nextMs, checks } = this.#expiries
     if (nextMs === Number.POSITIVE_INFINITY || !checks) return false
     const timeMs = this.passedAt(group.sinceMs)
-    if (nextMs > timeMs || !seesDue(checks, group.bytes, 0, timeMs)) return false
-    repeatInLog(group, this.#options)
-    return true
+    return nextMs <= timeMs && seesDue(checks, group.bytes, 0, timeMs)
   }
 
   /**

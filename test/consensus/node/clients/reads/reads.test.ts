@@ -37,14 +37,15 @@ function openReads(machine: StateMachine = new KeyValueMachine()) {
         read(reads: readonly OwnedRead[]) {
           opened.asked = reads
         },
-        readUpTo() {},
         countUnwritten: () => 0,
         unexecutedWriters: () => new Float64Array(0),
         executed: { vector: [] },
         peers: { floorMs: 0 },
       },
       machine,
-      proposals: { submit: () => assert.unreachable('a read went through the log') },
+      readUpTo() {},
+      seesDue: () => false,
+      toLog: () => assert.unreachable('a read went through the log'),
       time: () => null,
       clock: realClock,
       arm: () => {},
