@@ -24,7 +24,7 @@ export { type JsonMachine, jsonMachine, KeyValueStore, type KeyValueStoreOptions
 export { Replica } from './embedded/replica.ts'
 export { type ClientServer, type ServeOptions, serveClients } from './server/http/server.ts'
 export { type RedisOptions, type RedisServer, serveRedis } from './server/redis/server.ts'
-export type { OperationResult, PutOptions, TransactionResponse } from './store/encoding/calls.ts'
+export type { OperationResult, PutOptions, TransactionOptions, TransactionResponse } from './store/encoding/calls.ts'
 export {
   type CommandResult,
   oldValue,

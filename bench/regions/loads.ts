@@ -17,12 +17,14 @@ export const INTERVAL_MS = 20
 /** The time for which the writes run before a member is frozen. */
 const LEAD_MS = 1000
 
+export const APART = Symbol('apart')
+
 /** The clients of one site, each with one request in flight. */
 export interface Load {
   readonly clients: number
   /** The clients are spread over this many connections. */
   readonly connections: number
-  /** Sends one request; no other client uses `ownKey`. */
+  /** Sends one request; no other client uses `ownKey`. It resolves with {@link APART} to be measured apart. */
   request(connection: Connection, ownKey: string): Promise<unknown>
 }
 
@@ -31,7 +33,7 @@ export async function latenciesAt(cluster: Cluster, site: number, load: Load, { 
   const connections = await Promise.all(Array.from({ length: load.connections }, () => cluster.connect(site)))
   const beginMs = performance.now() + 1000 * warmup
   const endMs = beginMs + 1000 * seconds
-  const latencies: number[] = []
+  const [latencies, apart]: [number[], number[]] = [[], []]
   let failed = 0
   const loop = async (_: unknown, client: number) => {
     const connection = connections[client % connections.length] as Connection
@@ -41,10 +43,11 @@ export async function latenciesAt(cluster: Cluster, site: number, load: Load, { 
     for (let sentMs = 0; sentMs < endMs;) {
       await pause(PAUSE_MS * Math.random())
       sentMs = performance.now()
-      const [{ status }] = await Promise.allSettled([load.request(connection, ownKey)])
+      const [result] = await Promise.allSettled([load.request(connection, ownKey)])
       if (sentMs < beginMs) continue
-      latencies.push(performance.now() - sentMs)
-      if (status === 'rejected') failed++
+      const list = result.status === 'fulfilled' && result.value === APART ? apart : latencies
+      list.push(performance.now() - sentMs)
+      if (result.status === 'rejected') failed++
     }
   }
   try {
@@ -52,7 +55,7 @@ export async function latenciesAt(cluster: Cluster, site: number, load: Load, { 
   } finally {
     await Promise.all(connections.map((connection) => connection.close()))
   }
-  return { latencies, failed }
+  return { latencies, apart, failed }
 }
 
 /** Starves the member at the site of CPU time until `work` has settled. */

@@ -1,14 +1,15 @@
 /**
  * Measures real processes of epaxos and etcd behind TCP links with the round trips of three AWS regions: `npm run bench
  * -- regions`. It reports the latency at each site under several workloads, and the effect of a member that is slow or
- * frozen. It needs Linux, and takes about four minutes. If etcd is not installed, that is reported.
+ * frozen. It needs Linux, and takes about five minutes, or with `--brief` one, for the local reads alone. If etcd is
+ * not installed, that is reported.
  */
 import { zipfian } from '../../src/cli/bench/load.ts'
 import { installedOf, withServers } from '../comparisons/drivers/server.ts'
 import { type Run, runPart } from '../harness/part.ts'
 import { MedianRows, percentiles, type Row, type Tables } from '../harness/result.ts'
-import { INTERVAL_MS, type Load, latenciesAt, pauseWhileFrozen, SLOW, VALUE, whileSlow } from './loads.ts'
-import { BEST, type Cluster, NAMES, roundTripsOf, SYSTEMS, startCluster } from './systems.ts'
+import { APART, INTERVAL_MS, type Load, latenciesAt, pauseWhileFrozen, SLOW, VALUE, whileSlow } from './loads.ts'
+import { BEST, type Cluster, FOLLOWER, MAX_AGE_MS, NAMES, roundTripsOf, SYSTEMS, startCluster } from './systems.ts'
 
 const SITES = [0, 1, 2]
 const OTHERS = SITES.filter((site) => site !== BEST)
@@ -24,6 +25,9 @@ const WRITES: Readonly<Record<string, Load>> = {
 
 const YCSB = { clients: 20, keys: 100_000, skew: 0.99, writeShares: { A: 0.5, B: 0.05 } }
 
+/** A read that is faster than this has not left its site: the shortest round trip is over twice as long. */
+const LOCAL_MS = 30
+
 const FULL = { warmup: 4, seconds: 6, freezes: 3, frozenSeconds: 4 }
 const SMOKE = { warmup: 0, seconds: 0.2, freezes: 1, frozenSeconds: 0.5 }
 const SECONDS_PER_CLUSTER = 40
@@ -38,6 +42,9 @@ const NOTES = [
   `YCSB: ${YCSB.clients} clients per site, with a connection each or one for all. Half of the requests of A are ` +
     `writes, and 5 % of B. The ${YCSB.keys.toLocaleString('en')} keys have a Zipf skew of ${YCSB.skew}, and are not ` +
     'preloaded.',
+  `Local reads: YCSB B on one connection per site, with a follower of epaxos in ${FOLLOWER.name}. They are a weaker ` +
+    `guarantee: those of epaxos may miss the writes of the last ${MAX_AGE_MS} ms, and the serializable ones of etcd ` +
+    `have no bound. A read counts as local if it takes less than ${LOCAL_MS} ms.`,
   `A slow member is stopped for ${SLOW.stoppedMs} ms after every ${SLOW.runsMs} ms.`,
   `A frozen member is stopped for ${FULL.frozenSeconds} s, while each other site writes a new key every ` +
     `${INTERVAL_MS} ms. The pause is the longest time in which one of them acknowledges no write: the median of ` +
@@ -47,9 +54,9 @@ const NOTES = [
 if (process.platform === 'linux') await runPart('regions', measure, NOTES)
 else console.error('regions: skipped, because the relays need /proc of Linux')
 
-async function measure({ smoke, steps }: Run): Promise<Tables> {
+async function measure({ smoke, brief, steps }: Run): Promise<Tables> {
   const size = smoke ? SMOKE : FULL
-  const [latencies, ycsb, slow]: [Row[], Row[], Row[]] = [[], [], []]
+  const [latencies, ycsb, local, slow]: [Row[], Row[], Row[], Row[]] = [[], [], [], []]
   const pauses = new MedianRows()
   const rowsOf = (cluster: Cluster, sites: readonly number[], load: Load, about: Row) =>
     Promise.all(
@@ -68,6 +75,25 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
         ycsb.push(...(await rowsOf(cluster, SITES, ycsbLoad(writeShare, count), { system, workload, connections })))
       }
     }
+  }
+  const reading = async (system: string, cluster: Cluster) => {
+    await cluster.settle()
+    const assertFollows = system === 'epaxos' ? await cluster.addFollower() : null
+    const names = [...NAMES.slice(0, SITES.length), ...(assertFollows === null ? [] : [FOLLOWER.name])]
+    for (const [reads, get] of [
+      ['linearizable', 'get'],
+      ['local', 'getLocally'],
+    ] as const) {
+      const rows = names.map(async (site, at): Promise<Row> => {
+        const load = ycsbLoad(YCSB.writeShares.B, 1, get, APART)
+        const { latencies, apart, failed } = await latenciesAt(cluster, at, load, size)
+        const localPercent = Math.floor((1000 * latencies.filter((ms) => ms < LOCAL_MS).length) / latencies.length) / 10
+        const figures = { requests: latencies.length, failed, ...percentiles(latencies) }
+        return { system, reads, site, ...figures, localPercent, writeP50Ms: percentiles(apart).p50Ms ?? null }
+      })
+      local.push(...(await Promise.all(rows)))
+    }
+    await assertFollows?.()
   }
   const starved = async (system: string, cluster: Cluster) => {
     await cluster.settle()
@@ -88,7 +114,7 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
   // Each fault gets a new cluster, because replicas remember skewed keys and slow peers for a while.
   await steps(
     installed.flatMap(([name, system]) =>
-      Object.entries({ healthy, starved, frozen }).map(([state, use]) => ({
+      Object.entries(brief ? { reading } : { healthy, reading, starved, frozen }).map(([state, use]) => ({
         name: `${name}, ${state}`,
         seconds: SECONDS_PER_CLUSTER,
         run: () =>
@@ -99,17 +125,23 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
       })),
     ),
   )
-  return { latencies, ycsb, slow, pauses: pauses.rows, missing }
+  return { latencies, ycsb, local, slow, pauses: pauses.rows, missing }
 }
 
-function ycsbLoad(writeShare: number, connections: number): Load {
+/** @param written what a write resolves with */
+function ycsbLoad(
+  writeShare: number,
+  connections: number,
+  get: 'get' | 'getLocally' = 'get',
+  written?: typeof APART,
+): Load {
   const rank = zipfian(YCSB.keys, YCSB.skew)
   return {
     clients: YCSB.clients,
     connections,
     request(connection) {
       const key = `user${rank()}`
-      return Math.random() < writeShare ? connection.put(key, VALUE) : connection.get(key)
+      return Math.random() < writeShare ? connection.put(key, VALUE).then(() => written) : connection[get](key)
     },
   }
 }

@@ -4,6 +4,7 @@ import { freePortRange } from '../../src/cli/base/ports.ts'
 import { allReady } from '../../src/cli/cluster/cluster.ts'
 import { cloudTable } from '../../src/cli/tools/plan.ts'
 import { connect } from '../../src/client/index.ts'
+import type { Status } from '../../src/consensus/node/base/requests.ts'
 import { positionsOf } from '../../src/tools/planner/regions.ts'
 import { EtcdClient, etcd, etcdArgs, moveLeader } from '../comparisons/drivers/etcd.ts'
 import { endServers, type PeerSystem, pidsOf, startServers } from '../comparisons/drivers/server.ts'
@@ -26,10 +27,15 @@ export const NAMES = Object.keys(REGIONS)
 /** Of three sites, Virginia is the best for the leader of etcd, as the nearest peer of both others. */
 export const BEST = 0
 
-/** Returns the round trips between the first `count` sites, in ms. */
-export function roundTripsOf(count: number): number[][] {
+/** The site of the follower, and the member that is nearest to it. */
+export const FOLLOWER = { name: 'Sydney', region: 'ap-southeast-2', source: NAMES.indexOf('Tokyo') }
+
+export const MAX_AGE_MS = 600
+
+/** Returns the round trips between the first `count` sites and those of other regions, in ms. */
+export function roundTripsOf(count: number, ...others: readonly string[]): number[][] {
   const table = cloudTable('aws')
-  const positions = positionsOf(table, Object.values(REGIONS).slice(0, count))
+  const positions = positionsOf(table, [...Object.values(REGIONS).slice(0, count), ...others])
   return positions.map((from) => positions.map((to) => table.roundTripMs[from]?.[to] as number))
 }
 
@@ -39,6 +45,8 @@ export interface Connection {
   put(key: string, value: string): Promise<unknown>
   /** Reads linearizably. */
   get(key: string): Promise<unknown>
+  /** Reads with a weaker guarantee: within {@link MAX_AGE_MS} in epaxos, and without a bound in etcd. */
+  getLocally(key: string): Promise<unknown>
   close(): Promise<void> | void
 }
 
@@ -73,7 +81,15 @@ export const SYSTEMS: Readonly<Record<'epaxos' | 'etcd', System>> = {
         AbortSignal.timeout(READY_LIMIT_MS),
       ),
     // The connections of clients are not delayed, so a client must not fail over to another site.
-    connect: (url) => connect(url, { learn: false }),
+    async connect(url) {
+      const db = await connect(url, { learn: false })
+      return {
+        put: (key, value) => db.put(key, value),
+        get: (key) => db.get(key),
+        getLocally: (key) => db.get(key, { maxAgeMs: MAX_AGE_MS }),
+        close: () => db.close(),
+      }
+    },
   },
   etcd: {
     needs: etcd.needs,
@@ -87,6 +103,7 @@ export const SYSTEMS: Readonly<Record<'epaxos' | 'etcd', System>> = {
       return {
         put: (key, value) => client.request('writes', key, value),
         get: (key) => client.request('reads', key),
+        getLocally: (key) => client.request('serializable reads', key),
         close: () => client.close(),
       }
     },
@@ -106,17 +123,36 @@ export async function startCluster(system: System, count: number, folder: string
   const servers: ChildProcess[] = []
   const pids = () => pidsOf(servers)
   const network = { roundTripMs, peerPorts: ports(1), relayPorts: ports(2), pids }
-  const stopRelays = await delayLinks(network)
+  const stopRelays = [await delayLinks(network)]
   const commands = urls.map((_, site) => system.args(site, addresses, join(folder, String(site))))
   servers.push(...startServers(system.program, commands))
   return {
     network,
     settle: () => system.settle(urls, BEST),
     connect: (site: number) => system.connect(urls[site] as string),
+    /** Starts a follower of epaxos as the next site. The result throws if it has left its delayed link. */
+    async addFollower(): Promise<() => Promise<void>> {
+      const port = await freePortRange(count + 1)
+      const relayPorts = urls.map((_, site) => port + site)
+      const [source, client] = [`http://${HOST}:${port + FOLLOWER.source}`, `${HOST}:${port + count}`]
+      const trips = roundTripsOf(count, FOLLOWER.region)
+      stopRelays.push(await delayLinks({ roundTripMs: trips, peerPorts: ports(0), relayPorts, pids }))
+      servers.push(
+        ...startServers(process.execPath, [
+          [PROGRAM, 'replica', '--follow', source, '--client', client, '--log-level', 'error'],
+        ]),
+      )
+      urls.push(`http://${client}`)
+      await system.settle(urls, BEST)
+      return async () => {
+        const { following } = (await (await fetch(`http://${client}/status`)).json()) as Status
+        if (following?.source !== source) throw new Error(`the follower has bypassed the delays: ${following?.source}`)
+      }
+    },
     signal: (site: number, signal: NodeJS.Signals) => void servers[site]?.kill(signal),
     async end() {
       await endServers(servers)
-      stopRelays()
+      for (const stop of stopRelays) stop()
     },
   }
 }

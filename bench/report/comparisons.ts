@@ -45,16 +45,25 @@ const EVENTS: Readonly<Record<string, string>> = {
 }
 
 const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
-  regions({ latencies = [], ycsb = [], slow = [], pauses = [] }) {
+  regions({ latencies = [], ycsb = [], local = [], slow = [], pauses = [] }) {
     const writes = (prefix: string, rows: readonly Row[], isInSummary = false) =>
       Object.entries(KEYS).flatMap(([keys, name]) => bySite(`${prefix} ${name}`, where(rows, { keys }), isInSummary))
     const skewed = (workload: string) =>
       ['separate', 'shared'].flatMap((connections) =>
         bySite(`YCSB ${workload}, ${connections} connections`, where(ycsb, { workload, connections })),
       )
+    const bounded = where(local, { system: 'epaxos', reads: 'local' })
+    const beside = ([reads, name]: [string, string]) =>
+      bySite(`YCSB B, reads up to 600 ms old (a weaker guarantee) beside ${name} ones`, [
+        ...bounded,
+        ...where(local, { system: 'etcd', reads }),
+      ]).slice(0, 1)
     return [
       ...writes('Writes of', latencies, true),
       ...['A', 'B'].flatMap(skewed),
+      ...(local.length === 0
+        ? []
+        : Object.entries({ linearizable: 'linearizable', local: 'serializable' }).flatMap(beside)),
       ...writes(`${slow[0]?.slow} is slow:`, slow),
       compare(`Pause of writes elsewhere when ${pauses[0]?.frozen} hangs`, pauses, 'pauseMs', 'ms', true),
     ]

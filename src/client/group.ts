@@ -9,6 +9,8 @@ import type { Connection } from './connection.ts'
 export interface RequestMode {
   readonly consistency: Consistency
   readonly min: string
+  /** The bound of a linearizable read: see `ReadOptions.maxAgeMs`. */
+  readonly maxAgeMs?: number
   /** Marks a query (`Queries` in execution/machine.ts). Queries never share a group with other commands. */
   readonly query?: true
   /** Marks a transaction. It may need the log, and would take the reads of one key in its group along. */
@@ -145,8 +147,8 @@ export function* inGroups(entries: readonly PendingCommand[]): Iterable<readonly
 export function byConsistency(entries: readonly PendingCommand[]): Iterable<readonly PendingCommand[]> {
   const found = new Map<string, PendingCommand[]>()
   for (const entry of entries) {
-    const { consistency, min, query, transaction } = entry.mode
-    const key = `${consistency} ${min} ${query} ${transaction}`
+    const { consistency, min, maxAgeMs, query, transaction } = entry.mode
+    const key = `${consistency} ${min} ${maxAgeMs} ${query} ${transaction}`
     const alike = found.get(key)
     if (alike === undefined) found.set(key, [entry])
     else alike.push(entry)

@@ -11,7 +11,7 @@ export { ResultReader, Status as ResultStatus } from '../consensus/execution/res
 export type { Change, Watch, WatchOptions } from '../consensus/execution/watch.ts'
 export { CallError, CommandError, EpaxosError, ErrorCode, type Outcome } from '../core/base/errors.ts'
 export type { EmbeddedReplica } from '../store/base/in-process.ts'
-export type { OperationResult, PutOptions, TransactionResponse } from '../store/encoding/calls.ts'
+export type { OperationResult, PutOptions, TransactionOptions, TransactionResponse } from '../store/encoding/calls.ts'
 export type { Bytes, Condition, Operation, Transaction } from '../store/encoding/commands.ts'
 export type { KeyRange, PageEntry } from '../store/encoding/queries.ts'
 export type { LocalCallOptions } from '../store/json/local-call.ts'

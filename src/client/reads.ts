@@ -1,4 +1,5 @@
 import type { Abortable } from '../consensus/base/abort.ts'
+import { assertMaxAge } from '../consensus/base/staleness.ts'
 import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { isBytes } from '../core/base/bytes.ts'
@@ -18,6 +19,11 @@ export interface ReadOptions extends Abortable {
   readonly consistency?: 'linearizable' | 'log' | 'stale' | 'min'
   /** For a `min` read: `Client.token` of any client. Defaults to this client's token. */
   readonly token?: string
+  /**
+   * Instead of `consistency`: the read sees every write that was acknowledged this many ms before it began, and no
+   * expired key. It is local if its replica is that current, and otherwise linearizable. An integer up to 86,400,000.
+   */
+  readonly maxAgeMs?: number
 }
 
 /** A value with its read token and staleness. */
@@ -37,6 +43,7 @@ export interface ReadResult {
 export interface KeysOptions extends KeyRange, Abortable {
   readonly consistency?: 'linearizable' | 'stale' | 'min'
   readonly token?: string
+  readonly maxAgeMs?: number
 }
 
 /** A page of keys in byte order. */
@@ -59,7 +66,8 @@ export interface ExecuteOptions extends ReadOptions {
 
 /** Throws an `EpaxosError` with code `bad_command`. */
 export function assertRead(given: ReadOptions): void {
-  assertNames('a read', given, ['consistency', 'token', 'signal'])
+  assertNames('a read', given, ['consistency', 'token', 'maxAgeMs', 'signal'])
+  if (given.maxAgeMs !== undefined) assertMaxAge(given.maxAgeMs, given)
   const { consistency = 'linearizable' } = given
   if (CONSISTENCIES.includes(consistency)) return
   const expected = CONSISTENCIES.join(', ')
@@ -84,6 +92,7 @@ export function keysOptions(given: KeysArguments): KeysOptions {
     'limit',
     'consistency',
     'token',
+    'maxAgeMs',
     'signal',
   ])
   assertPrefix(which as KeysOptions)

@@ -1,7 +1,7 @@
 import { firstAborted, onAbort, type Signals } from '../consensus/base/abort.ts'
 import type { Timer } from '../consensus/base/runtime.ts'
 import { onlyResult } from '../consensus/execution/results.ts'
-import { Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
+import { type PollAge, Watch, type WatchOptions, type WatchPoll } from '../consensus/execution/watch.ts'
 import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import type { Bytes } from '../store/encoding/commands.ts'
 import type { Connection, ConnectionResponse } from './connection.ts'
@@ -49,14 +49,14 @@ export class Watches {
    * @param holds whether the watch covers the later writes of the pipeline; otherwise it starts when it is iterated
    */
   watch(prefix: Bytes, options: WatchOptions, signals: Signals, pipeline?: Pipeline, holds = true): Watch {
-    const ask: WatchPoll = (group, isOpen, isStart) =>
-      this.#ask(group, isOpen, isStart ? (pipeline?.failover.current ?? null) : null)
+    const ask: WatchPoll = (group, isOpen, isStart, age) =>
+      this.#ask(group, isOpen, isStart ? (pipeline?.failover.current ?? null) : null, age)
     const ended = () => {
       stopListening()
       this.#ended(watch)
     }
     const hold = holds && pipeline !== undefined ? () => pipeline.holdWrites() : undefined
-    const watch: Watch = new Watch(prefix, options, ask, ended, hold)
+    const watch: Watch = new Watch(prefix, options, { clock: this.#platform, poll: ask, ended, hold })
     const isAborted = firstAborted(signals) !== undefined
     const stopListening = onAbort(signals, () => watch.close())
     if (this.#closed || isAborted) watch.close()
@@ -90,11 +90,16 @@ export class Watches {
   }
 
   /** @param first the connection for the first attempt, instead of that of the watches */
-  async #ask(group: Uint8Array, isOpen: () => boolean, first: Connection | null): Promise<Uint8Array | null> {
+  async #ask(
+    group: Uint8Array,
+    isOpen: () => boolean,
+    first: Connection | null,
+    age?: PollAge,
+  ): Promise<Uint8Array | null> {
     for (let given = first; isOpen(); given = null) {
       const connection = given?.closed === false ? given : await this.#connect()
       if (connection === null || !isOpen()) continue
-      const response = await asked(connection, group)
+      const response = await asked(connection, group, age)
       if (response instanceof Uint8Array) {
         this.#failover?.resetBackoff()
         return response
@@ -134,15 +139,17 @@ function withSilence(options: FailoverOptions): FailoverOptions {
 function asked(
   connection: Connection,
   group: Uint8Array,
+  age: PollAge | undefined,
 ): Promise<Uint8Array | Exclude<ConnectionResponse, { outcome: 'done' }>> {
   return new Promise((resolve, reject) => {
     const respond = (response: ConnectionResponse) => {
+      if (response.outcome === 'done' && age !== undefined && connection.hasBounds) age.replicaMs = response.ageMs
       try {
         resolve(response.outcome === 'done' ? onlyResult(response.results).slice() : response)
       } catch (error) {
         reject(error as Error)
       }
     }
-    connection.send(group, respond, { consistency: 'stale' })
+    connection.send(group, respond, { consistency: 'stale', maxAgeMs: age?.maxAgeMs ?? 0 })
   })
 }

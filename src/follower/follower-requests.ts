@@ -16,8 +16,9 @@ import {
 import type { PartOptions } from '../consensus/node/base/turn-part.ts'
 import { turnBudget } from '../consensus/node/checkpoints/slices.ts'
 import { ResponseMetrics } from '../consensus/node/clients/client-requests.ts'
+import { ReadRoutes, startsWithQuery, withoutBound } from '../consensus/node/clients/read-routes.ts'
 import type { OwnedRead } from '../consensus/node/clients/reads/read-groups.ts'
-import { ReadRoutes, startsWithQuery } from '../consensus/node/clients/reads/routes.ts'
+import { withRepeats } from '../consensus/node/clients/reads/repeats.ts'
 import { Expiries } from '../consensus/node/clients/time/expiries.ts'
 import { ListingExpiries } from '../consensus/node/clients/time/listing-expiries.ts'
 import { readU32 } from '../core/base/bytes.ts'
@@ -73,16 +74,24 @@ export class FollowerRequests {
       members: 0,
     })
     const parts = { ...options, proposals, expiries: this.#expiries }
-    const ageMs = () => options.clock.now() - (this.#state.freshMs as number)
+    const freshness = {
+      get ageMs() {
+        return replicator.state?.ageMs ?? null
+      },
+      // The source checks often as long as it has a follower.
+      ask() {},
+      want: (maxAgeMs: number) => this.#state.want(maxAgeMs),
+    }
     this.#routes = new ReadRoutes({
       ...parts,
       listings: new ListingExpiries({ ...parts, notReady: () => NO_VOTE }),
       budget: turnBudget(options),
       time: () => this.#expiries.stampTime(),
-      ageMs,
+      freshness,
       // The time comes with the stream, so it may be as old as the state.
-      lagMs: () => Math.ceil(ageMs()),
-      upTo: (token) => decodeToken(token, { ...this.#state.info, clusterId: options.clusterId() }, this.#state.info.rows),
+      lagMs: () => Math.ceil(freshness.ageMs ?? 0),
+      upTo: (token) =>
+        decodeToken(token, { ...this.#state.info, clusterId: options.clusterId() }, this.#state.info.rows),
       readUpTo: (read, slots) => this.#waiting.push({ read, epoch: this.#state.info.epoch, slots }),
       forward: this.#forward.bind(this),
     })
@@ -94,16 +103,39 @@ export class FollowerRequests {
 
   /** See `Requests.read`; a write has the mode `log`. */
   route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
-    const { notReady, notReadable, machine, clock } = this.#options
     const isWatching = isWatch(group)
     const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
     const charge = requester.account?.flow.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
     const counted = this.responses.counted(respond, charge)
+    if (typeof mode !== 'number' || isWatching) return this.#admit(group, mode, counted, min, requester, isWatching)
+    const { notReadable, machine, arm } = this.#options
+    const repeating = machine.keyspace?.repeatsReads ? withRepeats(counted, requester, this.#repeat) : counted
+    try {
+      if (notReadable() === null && this.#routes.submitWithin(group, mode, repeating, requester)) return arm()
+    } catch (error) {
+      return counted(refusalBy(error))
+    }
+    const [instead, reader] = withoutBound(requester)
+    this.#admit(group, instead, counted, '', reader, false)
+  }
+
+  readonly #repeat = (group: Uint8Array, respond: Respond, requester: Requester): void =>
+    this.#admit(group, 'log', respond, '', requester, false)
+
+  #admit(
+    group: Uint8Array,
+    mode: ReadMode,
+    counted: Respond,
+    min: string,
+    requester: Requester,
+    isWatching: boolean,
+  ): void {
+    const { notReady, notReadable, machine, clock } = this.#options
     const reason = !isWatching && (mode === 'stale' || mode === 'min') ? notReadable() : notReady()
     if (reason !== null) return counted(notReadyRefusal(reason))
     try {
-      if (isWatching) {
-        this.#state.watches.submit(group, counted)
+      if (isWatching || typeof mode === 'number') {
+        this.#state.watches.submit(group, counted, typeof mode === 'number' ? mode : undefined)
         this.watchedMs = clock.now()
       } else if (startsWithQuery(group, machine)) this.#routes.query(group, mode, counted, min, requester)
       else this.#routes.submit(group, mode, counted, min, clock.now(), requester)

@@ -1,5 +1,6 @@
 import { type Platform, systemPlatform } from '../client/platform.ts'
 import { type Clock, pause } from '../consensus/base/clock.ts'
+import { countingSuspensions } from '../consensus/base/staleness.ts'
 import { VERSION } from '../consensus/base/version.ts'
 import type { StateMachine } from '../consensus/execution/machine.ts'
 import { MachineGate } from '../consensus/execution/machine-gate.ts'
@@ -114,7 +115,9 @@ export class Follower implements Service, FollowerPort {
     const { options, follow, platform, security } = parts
     const { logger, requestTimeoutMs, known, cluster, secret } = options
     const [failed, arm] = [this.#fail, this.#arm]
-    const [clock, machine] = [guardedClock(failed, parts.clock), new MachineGate(options.machine)]
+    // After a suspension, the state is old, and requests are as overdue as after a pause.
+    const clock = { ...guardedClock(failed, parts.clock), now: countingSuspensions(parts.clock) }
+    const machine = new MachineGate(options.machine)
     const { budgetBytes } = memoryShares(options.availableMemoryBytes)
     this.#parts = parts
     this.#onFailure = onFailure
@@ -252,7 +255,7 @@ export class Follower implements Service, FollowerPort {
   get notReadable(): NotReady | null {
     if (this.#isClosing) return CLOSED
     // A checkpoint may be older than what clients have read here before.
-    const isLoading = this.ageMs === null || this.#relay.awaitsFirstVerdict
+    const isLoading = (this.#replicator.state?.freshMs ?? null) === null || this.#relay.awaitsFirstVerdict
     return isLoading ? { kind: 'needs checkpoint', text: this.#because('loading the state') } : null
   }
 
@@ -268,8 +271,7 @@ export class Follower implements Service, FollowerPort {
   }
 
   get ageMs(): number | null {
-    const freshMs = this.#replicator.state?.freshMs ?? null
-    return freshMs === null ? null : this.#clock.now() - freshMs
+    return this.#replicator.state?.ageMs ?? null
   }
 
   get source(): string | null {

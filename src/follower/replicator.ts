@@ -1,4 +1,5 @@
 import type { Connection, ConnectionResponse } from '../client/connection.ts'
+import { WantedAge, withMargin } from '../consensus/base/staleness.ts'
 import type { Budget } from '../consensus/execution/batch-execution.ts'
 import { guarded } from '../consensus/node/base/guard.ts'
 import type { Logger } from '../consensus/node/base/logger.ts'
@@ -18,6 +19,9 @@ import { FollowerState, type ReceivedCheckpoint, type StateOptions } from './sta
 /** Credits are renewed at this interval, or once half are used. The age counts from a renewal. */
 const RENEW_MS = 100
 
+/** The interval while reads have a bound. Each check of the source uses a credit, so a renewal follows each. */
+const BOUNDED_RENEW_MS = 10
+
 /** How long a follower waits after no member has opened a stream. */
 const RETRY_MS = 250
 
@@ -32,7 +36,7 @@ const PIECE_BYTES = 256
 
 type Entries = Extract<Piece, { type: 'entries' }>
 
-export interface ReplicatorOptions extends StateOptions {
+export interface ReplicatorOptions extends Omit<StateOptions, 'wanted'> {
   readonly links: MemberLinks
   readonly cluster: string
   readonly logger: Logger
@@ -60,6 +64,7 @@ export class Replicator {
   /** The checkpoints that were loaded, and the streams that were opened. */
   loads = 0
   streams = 0
+  readonly #wanted = new WantedAge()
   readonly #options: ReplicatorOptions
   readonly #budget: Budget
   #stream: Stream | null = null
@@ -192,7 +197,7 @@ export class Replicator {
 
   #restore(checkpoint: ReceivedCheckpoint): void {
     this.#replace(async () => {
-      this.state = await FollowerState.load(checkpoint, this.#options, this.#throwIfClosed)
+      this.state = await FollowerState.load(checkpoint, { ...this.#options, wanted: this.#wanted }, this.#throwIfClosed)
       this.loads++
       this.#options.logger.info({ epoch: checkpoint.info.epoch }, 'checkpoint loaded')
     })
@@ -217,16 +222,21 @@ export class Replicator {
   }
 
   #renew(stream: Stream, nowMs: number): void {
-    const { queueBytes, failed } = this.#options
+    const { links, queueBytes, failed } = this.#options
     if (stream.link.closed) return this.#leave(stream, 'the connection was lost')
     if (this.#queuedBytes > queueBytes) {
       // Nothing is applied before the checkpoint is complete, so waiting would not help.
       if (stream.loading !== null) this.#leave(stream, 'more was written during the load than this follower can buffer')
       return
     }
-    if (stream.credits === MAX_CREDITS || (2 * stream.credits > MAX_CREDITS && nowMs - stream.renewedMs < RENEW_MS))
-      return
-    const more = encodeFollowRequest({ type: 'more', sentMs: Math.floor(nowMs) })
+    if (stream.credits === MAX_CREDITS) return
+    const wantedMs = this.#wanted.at(nowMs)
+    const hasBound = wantedMs < Number.POSITIVE_INFINITY
+    if (2 * stream.credits > MAX_CREDITS && nowMs - stream.renewedMs < (hasBound ? BOUNDED_RENEW_MS : RENEW_MS)) return
+    const maxAgeMs = hasBound
+      ? Math.max(wantedMs - withMargin(links.roundTripMs.get(stream.link) ?? 0), 0) >>> 0
+      : undefined
+    const more = encodeFollowRequest({ type: 'more', sentMs: Math.floor(nowMs), maxAgeMs })
     const onResponse = guarded(failed, (response: ConnectionResponse) => this.#onResponse(stream, response))
     for (stream.renewedMs = nowMs; stream.credits < MAX_CREDITS; stream.credits++) stream.link.send(more, onResponse)
   }

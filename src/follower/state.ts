@@ -1,4 +1,5 @@
 import type { Clock } from '../consensus/base/clock.ts'
+import { type WantedAge, withMargin } from '../consensus/base/staleness.ts'
 import { encodeToken } from '../consensus/codec/token.ts'
 import type { Budget } from '../consensus/execution/batch-execution.ts'
 import { LearnerExecutor } from '../consensus/execution/executor.ts'
@@ -23,7 +24,9 @@ import { ExecutedSet } from '../core/protocol/executed.ts'
 
 export interface StateOptions extends Pick<WatchesOptions, 'arm' | 'memoryBudget' | 'random' | 'clusterId'> {
   readonly machine: MachineGate
+  /** Its monotonic time includes suspensions. */
   readonly clock: Clock
+  readonly wanted: WantedAge
   /** The highest cluster version that this binary and its state machine support. */
   readonly known: ClusterVersion
   /** See `ExecutorOptions.sessionLimits`. */
@@ -93,7 +96,14 @@ export class FollowerState {
     this.executed = new ExecutedSet(rows)
     machine.versioning?.useVersion(clusterVersion)
     machine.keyspace?.bookkeeping?.follow(epoch, this.executed)
-    this.watches = new Watches({ ...this.#options, core: this, executor: this, epoch, broadcast: () => {} })
+    this.watches = new Watches({
+      ...this.#options,
+      core: this,
+      executor: this,
+      freshness: this,
+      epoch,
+      broadcast: () => {},
+    })
   }
 
   /** The state, the sessions and the watches continue. */
@@ -148,6 +158,16 @@ export class FollowerState {
 
   get #stateSum(): number {
     return this.#options.machine.checksums?.stateSum() ?? 0
+  }
+
+  /** See `Requests.ageMs`. */
+  get ageMs(): number | null {
+    return this.freshMs === null ? null : withMargin(this.#options.clock.now() - this.freshMs)
+  }
+
+  /** See `Freshness.want`. The source learns of the bound with the next credits. */
+  want(maxAgeMs: number): void {
+    this.#options.wanted.add(maxAgeMs, this.#options.clock.now())
   }
 
   get position(): Position {

@@ -197,7 +197,8 @@ test('after a wait above a fifth of the TTL, the lock is renewed before the call
 
 test('a waiter whose watch hangs notices a handover at its renewal', async () => {
   await using queue = await open()
-  const [holder, waiter] = await queue.pair({ store: { watchLazily: (key) => new Watch(key, {}, never) } })
+  const host = { clock: { now: () => 0, wall: () => 0 }, poll: never }
+  const [holder, waiter] = await queue.pair({ store: { watchLazily: (key) => new Watch(key, {}, host) } })
   await queue.assertOrder(holder)
   await queue.cluster.advance(TTL_MS / 3)
   assert.is(waiter.lease?.token, (holder.lease?.token as number) + 1)

@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { Connection } from '../../src/client/connection.ts'
 import { ANONYMOUS, ANY_REQUESTER, requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { decodeFollowRequest, isFollowRequest } from '../../src/consensus/node/followers/messages.ts'
-import { encodeGroup, getCommand, KeyValueStore } from '../../src/index.ts'
+import { connect, encodeGroup, getCommand, jsonMachine, KeyValueStore, type View } from '../../src/index.ts'
 import { Accounts } from '../../src/server/auth/accounts.ts'
 import { Role, Roles } from '../../src/store/encoding/roles.ts'
 import { credentialsOf } from '../../src/store/users/credentials.ts'
@@ -63,6 +63,21 @@ test('no local read shows a key that has expired, although the time of its sourc
   await cluster.advance(500)
   assert.is(results.length, 2)
   assert.not.match(results.join(), /secret|failed/)
+})
+
+test('no view or listing with a bound shows a key that has expired, although the time arrives late', async () => {
+  const other = { keys: () => ['{k}'], view: (tx: View) => tx.get('{k}due') ?? null }
+  await using cluster = await testCluster({ ...options, machine: () => jsonMachine({ other }) })
+  const [follower, bound] = [cluster.replica(1), { maxAgeMs: 5000 }]
+  await using db = await connect(follower)
+  await follower.put('{k}due', '1', { ttlMs: 700 })
+  delayed = []
+  await cluster.advance(1200)
+  delayed.shift()?.()
+  const results = Promise.all([follower.callLocal('other', [], bound), db.keys(bound)])
+  await cluster.advance(50)
+  deliverAll()
+  assert.equal(await results, [null, { keys: [], next: null }])
 })
 
 test('a min read is served although the epoch of its token ends in the same turn', async () => {

@@ -13,6 +13,8 @@ const HEADERS = {
 }
 const PUT = '/etcdserverpb.KV/Put'
 const RANGE = '/etcdserverpb.KV/Range'
+/** Field 7 of a `RangeRequest`, set to true. */
+const SERIALIZABLE = '\x38\x01'
 const VALUE = 'vvvvvvvv'
 const MAINTENANCE_MS = 5000
 
@@ -108,8 +110,8 @@ export class EtcdClient {
     return connect(this.#url).on('error', () => {})
   }
 
-  /** Puts or reads the key. Rejects unless the request succeeds. */
-  request(work: Workload, key: string, value = VALUE): Promise<true> {
+  /** Puts or reads the key. A serializable read is local. Rejects unless the request succeeds. */
+  request(work: Workload | 'serializable reads', key: string, value = VALUE): Promise<true> {
     return new Promise((resolve, reject) => {
       const stream = this.#session.request({ ...HEADERS, ':path': work === 'writes' ? PUT : RANGE })
       let status: unknown
@@ -121,16 +123,16 @@ export class EtcdClient {
         status === '0' ? resolve(true) : reject(new Error(`etcd responded with status ${status}`)),
       )
       stream.resume()
-      stream.end(work === 'writes' ? frameOf(key, value) : frameOf(key))
+      stream.end(work === 'writes' ? frameOf([key, value]) : frameOf([key], work === 'reads' ? '' : SERIALIZABLE))
     })
   }
 }
 
-/** A frame of gRPC with fields 1, 2, …, each below 16 KiB: a key, or a key and a value. */
-function frameOf(...fields: string[]): Buffer {
+/** A frame of gRPC with fields 1, 2, …, each below 16 KiB: a key, or a key and a value. `rest` is encoded. */
+function frameOf(fields: readonly string[], rest = ''): Buffer {
   const varint = (n: number) => (n < 128 ? [n] : [(n & 127) | 128, n >> 7])
   const parts = fields.map((text, i) => String.fromCharCode(((i + 1) << 3) | 2, ...varint(text.length)) + text)
-  const message = Buffer.from(parts.join(''), 'latin1')
+  const message = Buffer.from(parts.join('') + rest, 'latin1')
   const head = Buffer.alloc(5)
   head.writeUInt32BE(message.length, 1)
   return Buffer.concat([head, message])

@@ -3,6 +3,7 @@ import { type ClientRequest, request as httpRequest, type IncomingMessage } from
 import { buffer } from 'node:stream/consumers'
 import { setTimeout as pause } from 'node:timers/promises'
 import { shown, shownAddress } from '../../consensus/base/input.ts'
+import { MAX_AGE_MS } from '../../consensus/base/staleness.ts'
 import { readPem } from '../../consensus/tls/certificate.ts'
 import { checkServerIdentity } from '../../consensus/tls/host-check.ts'
 import { CommandError, ErrorCode, reasonOf } from '../../core/base/errors.ts'
@@ -15,6 +16,7 @@ import {
   integer,
   type ParsedInput,
   readSecret,
+  type Settings,
   secretFlags,
   text,
   tlsFlags,
@@ -32,6 +34,8 @@ export interface Target {
   /** CA certificate for https, in PEM. Defaults to the system's CAs. */
   readonly ca?: string
   readonly timeoutMs: number
+  /** The bound on the age of reads, in ms. By default they are linearizable. */
+  readonly maxAgeMs?: number
 }
 
 /** An HTTP response from a replica or from a proxy. */
@@ -243,6 +247,7 @@ async function requestTo(
     ...defined({ ca: target.ca, signal }),
     headers: {
       'content-length': length,
+      ...defined({ 'epaxos-max-age-ms': target.maxAgeMs }),
       // Each character of a header is written as one byte.
       ...(target.secret !== undefined && { authorization: `Bearer ${Buffer.from(target.secret).toString('latin1')}` }),
     },
@@ -312,6 +317,12 @@ export const clientFlags = {
   timeoutMs: integer('MS', 'response timeout', [1, 3_600_000], 10_000),
 } as const
 
+/** The flags of the commands that may only read. */
+export const readFlags = {
+  ...clientFlags,
+  maxAgeMs: integer('MS', 'read locally if the replica is at most this far behind', [0, MAX_AGE_MS]),
+} as const
+
 /**
  * Resolves the settings into a {@link Target}. Throws an `EpaxosError` with code `configuration`. `password` is the
  * secret without the user, since its file may be a pipe, which can be read only once.
@@ -320,6 +331,7 @@ export function targetOf(
   given: Pick<ParsedInput<typeof clientFlags>, 'settings' | 'origins'>,
 ): Target & { urls: string[]; password: string | undefined } {
   const { tlsCa, user, timeoutMs } = given.settings
+  const { maxAgeMs } = given.settings as Partial<Settings<typeof readFlags>>
   // The list may have been split within a password, so a login is refused before any other part is shown.
   for (const text of given.settings.url) if (text.includes('@')) httpUrl(text)
   const [url = `${tlsCa === undefined ? 'http' : 'https'}://${DEFAULT_HOST}`, ...others] =
@@ -329,7 +341,7 @@ export function targetOf(
   if (user !== undefined && known === undefined)
     throw configurationError('--user needs a password: --secret-file, EPAXOS_SECRET')
   const secret = user === undefined ? known : `${user}:${known}`
-  return { url, urls, timeoutMs, password: known, ...defined({ secret }), ...caFor(urls, tlsCa) }
+  return { url, urls, timeoutMs, password: known, ...defined({ secret, maxAgeMs }), ...caFor(urls, tlsCa) }
 }
 
 function httpUrl(text: string): string {

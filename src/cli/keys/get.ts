@@ -3,7 +3,7 @@ import { ErrorCode } from '../../core/base/errors.ts'
 import { CommandExit } from '../../server/outcomes.ts'
 import { type KeyPage, keySummary, MAX_PAGE_ELEMENTS, rowsOf } from '../../tools/dashboard/key-page.ts'
 import { command } from '../base/command.ts'
-import { ask, clientFlags, jsonOf, keyPath, refused, reported, type Target, targetOf } from '../base/http.ts'
+import { ask, jsonOf, keyPath, readFlags, refused, reported, type Target, targetOf } from '../base/http.ts'
 import { quotedText, shownText } from '../base/output.ts'
 import { printError } from '../base/print-error.ts'
 import { integer, type Settings, text, toggle } from '../base/settings.ts'
@@ -14,7 +14,7 @@ const TERMINAL_ELEMENTS = 100
 const LIMIT_HELP = `stop after N elements of a collection (default: ${TERMINAL_ELEMENTS} on a terminal, otherwise all)`
 
 const flags = {
-  ...clientFlags,
+  ...readFlags,
   newline: toggle('print a newline after a string', true),
   info: toggle('print only the type, size and TTL of the key'),
   limit: integer('N', LIMIT_HELP, [1, Number.MAX_SAFE_INTEGER]),

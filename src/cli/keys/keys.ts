@@ -9,6 +9,7 @@ import {
   type HttpResponse,
   jsonOf,
   keyPath,
+  readFlags,
   refused,
   reported,
   type Target,
@@ -100,7 +101,7 @@ const call = keyCommand({
   name: 'call',
   args: ['<NAME>', '[ARGUMENT...]'],
   summary: 'Calls a JSON command of your application and prints the result as JSON.',
-  flags: clientFlags,
+  flags: readFlags,
   examples: [
     ['epaxos call reserve 12A Ada', 'arguments that are not valid JSON are passed as strings'],
     [`epaxos call order 7 '"7"' '{"tea": 2}'`, 'a number, a string, and an object'],
@@ -120,7 +121,7 @@ export const keys = command(
     args: ['[PREFIX]'],
     summary: 'Lists all keys, or those that start with PREFIX, in sorted order.',
     flags: {
-      ...clientFlags,
+      ...readFlags,
       values: toggle('also print each value, after a tab'),
       json: toggle('print one JSON object per key, in the format of GET /keys'),
     },

@@ -107,7 +107,11 @@ async function serve(
   shutdown: Shutdown,
 ): Promise<number> {
   const { client, redis, allowedOrigins, openPaths, drainTimeoutMs, tokenFloor } = given.settings
-  const { redisMasterName: masterName, redisSingleMaster: singleMaster } = given.settings
+  const {
+    redisMasterName: masterName,
+    redisSingleMaster: singleMaster,
+    redisLocalMaxAgeMs: localMaxAgeMs,
+  } = given.settings
   const { logger, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
   let redisServer: RedisServer | undefined
@@ -129,7 +133,7 @@ async function serve(
     if (redis !== undefined) {
       const advertise = advertisedRedis(parseAddress(redis), given.settings)
       const address = { ...parseAddress(redis), ...(advertise && { advertise }) }
-      redisServer = await serveRedis(replica, { ...address, ...common, masterName, singleMaster })
+      redisServer = await serveRedis(replica, { ...address, ...common, masterName, singleMaster, localMaxAgeMs })
       servers.push(redisServer)
     }
     if (await shutdown.after(replica.start())) {

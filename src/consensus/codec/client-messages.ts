@@ -78,6 +78,8 @@ export interface Request {
   readonly tokens: boolean
   /** Whether the group is part of the stream of its session (architecture.md, Streams). */
   readonly ordered: boolean
+  /** The bound of a linearizable read or a watch, in ms, which excludes `min` and `ordered`; 0 for none. */
+  readonly maxAgeMs: number
 }
 
 /**

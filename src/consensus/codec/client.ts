@@ -38,6 +38,7 @@ const REQUEST = shape(EPXC, ClientMessageType.request, 14, [4, 8, 12, 0, 13])
 const REQUEST_WITH_TOKEN = shape(EPXC, ClientMessageType.request, 18, [4, 8, 16, 12, 17])
 const ORDERED = shape(EPXC, ClientMessageType.request, 15, [4, 8, 12, 0, 13, 14])
 const ORDERED_WITH_TOKEN = shape(EPXC, ClientMessageType.request, 19, [4, 8, 16, 12, 17, 18])
+const BOUNDED = shape(EPXC, ClientMessageType.request, 18, [4, 8, 16, 0, 17, 0, 12])
 const RESPONSE = shape(EPXC, ClientMessageType.response, 13, [4, 8, 12])
 const RESPONSE_WITH_TOKEN = shape(EPXC, ClientMessageType.response, 21, [4, 8, 20, 0, 0, 12, 16])
 
@@ -50,20 +51,22 @@ const encoder = new TextEncoder()
 const writer = new Writer()
 
 /** How a request is to be served; by default through the log, without a token. */
-export type RequestOptions = Partial<Pick<Request, 'consistency' | 'min' | 'tokens' | 'ordered'>>
+export type RequestOptions = Partial<Pick<Request, 'consistency' | 'min' | 'tokens' | 'ordered' | 'maxAgeMs'>>
 
 /**
  * Returns the size-prefixed message, ready for `frame`. The caller owns the bytes. Throws `too_large` if the group or
  * the token exceeds its limit.
  */
 export function encodeRequest(id: number, group: Uint8Array, options: RequestOptions = {}): Uint8Array {
-  const { consistency = 'log', min = '', tokens = false, ordered = false } = options
+  const { consistency = 'log', min = '', tokens = false, ordered = false, maxAgeMs = 0 } = options
   writer.start()
-  if (ordered) writer.begin(min === '' ? ORDERED : ORDERED_WITH_TOKEN)
+  if (maxAgeMs > 0) writer.begin(BOUNDED)
+  else if (ordered) writer.begin(min === '' ? ORDERED : ORDERED_WITH_TOKEN)
   else writer.begin(min === '' ? REQUEST : REQUEST_WITH_TOKEN)
   writer.uint32(id)
   writer.ubytes(group, MAX_GROUP_BYTES, 'request size')
-  if (min !== '') writer.ubytes(encoder.encode(min), MAX_TOKEN_BYTES, 'token size')
+  if (maxAgeMs > 0) writer.uint32(maxAgeMs)
+  else if (min !== '') writer.ubytes(encoder.encode(min), MAX_TOKEN_BYTES, 'token size')
   writer.uint32(CONSISTENCIES.indexOf(consistency) | (tokens ? 1 << 8 : 0) | (ordered ? 1 << 16 : 0))
   return writer.finish()
 }
@@ -162,7 +165,7 @@ function welcomeOf(from: Reader): Welcome {
 }
 
 function requestOf(from: Reader): Request {
-  from.enter('Request', 6)
+  from.enter('Request', 7)
   return {
     type: ClientMessageType.request,
     id: from.uint32(0, 'id'),
@@ -171,6 +174,7 @@ function requestOf(from: Reader): Request {
     min: from.has(3) ? textOf(from.inPlace(3, MAX_TOKEN_BYTES, 'min')) : '',
     tokens: from.flag(4, 'tokens'),
     ordered: from.flag(5, 'ordered'),
+    maxAgeMs: from.has(6) ? from.uint32(6, 'max_age_ms') : 0,
   }
 }
 

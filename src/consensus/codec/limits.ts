@@ -23,8 +23,11 @@ export function unreadableFormatText(version: number): string {
  * The version of the client protocol. A client and a replica use the lower of their two versions, so newer features are
  * sent only to those that support them.
  */
-export const CLIENT_VERSION = 9
+export const CLIENT_VERSION = 10
 export const OLDEST_CLIENT_VERSION = 8
+
+/** The first version in which requests have a bound on the age, and the responses to watches a valid age. */
+export const BOUNDED_CLIENT_VERSION = 10
 
 /** A cluster id is a hash of the incarnations of the initial members. */
 export const CLUSTER_ID_BYTES = 16

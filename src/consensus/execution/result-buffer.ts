@@ -134,6 +134,8 @@ export class ResultBuffer {
 
   /** @internal Whether a read may see entries that have expired, as a stale one may. */
   mayLag = true
+  /** @internal If not, how far its stamp may be behind the agreed time, in ms. */
+  lagMs = 0
 
   /**
    * @internal Set by a read that has no result, because it has found expired entries that it does not name: the command

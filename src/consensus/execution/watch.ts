@@ -1,5 +1,7 @@
 import { isBytes, latin1, readU32, writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import type { Clock } from '../base/clock.ts'
+import { assertMaxAge, countingSuspensions, withMargin } from '../base/staleness.ts'
 import { assertNames } from './arguments.ts'
 import { GroupReader } from './group-reader.ts'
 import { encodeGroup, GROUP_KIND_AT, GroupKind } from './groups.ts'
@@ -124,6 +126,11 @@ export interface WatchOptions {
   readonly token?: string
   /** Starts with all existing keys, followed by a change of type `current`. Default: false. */
   readonly present?: boolean
+  /**
+   * Keeps {@link Watch.ageMs} within this many ms while the cluster is healthy and the changes are consumed, at the
+   * price of up to 50 requests a second. Without it, the age of an idle watch reaches about 12 s.
+   */
+  readonly maxAgeMs?: number
 }
 
 const TYPES: Readonly<Record<ChangeType, Change['type']>> = {
@@ -186,7 +193,30 @@ function textOf(bytes: Uint8Array): string {
  * with null if polling should stop, which is the case once `isOpen` returns false. `isStart` marks a request for the
  * current position, to which a replica responds at once.
  */
-export type WatchPoll = (group: Uint8Array, isOpen: () => boolean, isStart?: boolean) => Promise<Uint8Array | null>
+export type WatchPoll = (
+  group: Uint8Array,
+  isOpen: () => boolean,
+  isStart?: boolean,
+  age?: PollAge,
+) => Promise<Uint8Array | null>
+
+/** What a poll wants to know about the age of its replica. */
+export interface PollAge {
+  /** See `WatchOptions.maxAgeMs`. */
+  readonly maxAgeMs: number | undefined
+  /** Receives the age of the replica in ms; null if that is unknown, or if the response lacks known changes. */
+  replicaMs: number | null
+}
+
+/** What a {@link Watch} needs of the client or the replica that has made it. */
+export interface WatchHost {
+  readonly clock: Pick<Clock, 'now' | 'wall'>
+  readonly poll: WatchPoll
+  /** Called once, when the watch is closed. */
+  readonly ended?: () => void
+  /** If absent, the watch starts only when it is iterated, and does not cover the writes until then. */
+  readonly hold?: HoldWrites | undefined
+}
 
 /** Makes later writes wait (write-holds.ts). The result ends the wait, and returns whether they all have waited. */
 export type HoldWrites = () => () => boolean
@@ -223,6 +253,10 @@ export class Watch implements AsyncIterable<Change> {
   readonly #prefix: Uint8Array
   readonly #poll: WatchPoll
   readonly #ended: () => void
+  readonly #maxAgeMs: number | undefined
+  readonly #now: () => number
+  /** When the last complete and consumed response was requested, and the age of its replica; both in ms. */
+  #fresh: { readonly sentMs: number; readonly replicaMs: number } | null = null
   #token: string
   #closed = false
   #wake: () => void = () => {}
@@ -230,12 +264,9 @@ export class Watch implements AsyncIterable<Change> {
   /** The batch that the start has produced, until it is consumed. */
   readonly #first: ChangeBatch[] = []
 
-  /**
-   * @param end called once, when the watch is closed
-   * @param hold if absent, the watch starts only when it is iterated, and does not cover the writes until then
-   */
-  constructor(prefix: string | Uint8Array, options: WatchOptions, poll: WatchPoll, end = () => {}, hold?: HoldWrites) {
-    assertNames('a watch', options, ['token', 'present'])
+  constructor(prefix: string | Uint8Array, options: WatchOptions, { clock, poll, ended = () => {}, hold }: WatchHost) {
+    assertNames('a watch', options, ['token', 'present', 'maxAgeMs'])
+    if (options.maxAgeMs !== undefined) assertMaxAge(options.maxAgeMs)
     const bytes = typeof prefix === 'string' ? new TextEncoder().encode(prefix) : prefix
     if (!isBytes(bytes))
       throw new EpaxosError(ErrorCode.badCommand, 'invalid watch prefix: must be a string or a Uint8Array')
@@ -244,7 +275,9 @@ export class Watch implements AsyncIterable<Change> {
     this.#prefix = new Uint8Array(bytes)
     this.#token = token ?? (present ? FROM_PRESENT : FROM_NOW)
     this.#poll = poll
-    this.#ended = end
+    this.#ended = ended
+    this.#maxAgeMs = options.maxAgeMs
+    this.#now = countingSuspensions(clock)
     if (token?.startsWith?.(COMPACTED_MARK)) this.#beginCompacted(token.slice(COMPACTED_MARK.length))
     if (this.#token !== FROM_NOW && this.#token !== FROM_PRESENT) this.#ready = Promise.resolve()
     else if (hold !== undefined) {
@@ -294,6 +327,16 @@ export class Watch implements AsyncIterable<Change> {
     return this.#token
   }
 
+  /**
+   * The changes that were consumed so far include every write that was acknowledged more than this many ms ago. It
+   * grows while the watch is cut off, closed or not being read. It is `Infinity` until the watch has first caught up,
+   * after `compacted` until it has again, and with a replica of release 0.7.0.
+   */
+  get ageMs(): number {
+    const fresh = this.#fresh
+    return fresh === null ? Number.POSITIVE_INFINITY : withMargin(this.#now() - fresh.sentMs) + fresh.replicaMs
+  }
+
   /** Ends the iteration. */
   close(): void {
     if (this.#closed) return
@@ -319,11 +362,14 @@ export class Watch implements AsyncIterable<Change> {
         this.#token = batch.token
       }
       while (!this.#closed) {
-        const result = await this.#next(this.#token)
+        const [sentMs, age] = [this.#now(), { maxAgeMs: this.#maxAgeMs, replicaMs: null } as PollAge]
+        const result = await this.#next(this.#token, age)
         if (result === null) return
         const { token, changes } = readChanges(result)
+        if (changes.some(({ type }) => type === ChangeType.compacted)) this.#fresh = null
         yield { changes: changes.map((change) => new Change(change)), token }
         this.#token = token
+        if (age.replicaMs !== null) this.#fresh = { sentMs, replicaMs: age.replicaMs }
       }
     } finally {
       this.close()
@@ -331,10 +377,10 @@ export class Watch implements AsyncIterable<Change> {
   }
 
   /** Resolves with the next response, or with null if the watch is closed first. */
-  #next(token: string): Promise<Uint8Array | null> {
+  #next(token: string, age?: PollAge): Promise<Uint8Array | null> {
     return new Promise((resolve, reject) => {
       this.#wake = () => resolve(null)
-      this.#poll(encodeWatch(this.#prefix, token), () => !this.#closed, token === FROM_NOW).then(resolve, reject)
+      this.#poll(encodeWatch(this.#prefix, token), () => !this.#closed, token === FROM_NOW, age).then(resolve, reject)
     })
   }
 }

@@ -6,8 +6,8 @@ import { isInUserCode } from '../execution/user-code.ts'
 import { WriteHolds } from '../execution/write-holds.ts'
 import { type Account, SMALL_ACCOUNT_BYTES } from '../flow/memory-budget.ts'
 import {
-  type Consistency,
   type GroupResponse,
+  type ReadMode,
   type Requester,
   type Requests,
   type Respond,
@@ -46,7 +46,7 @@ export interface CallQueueOptions {
 export interface CallOptions {
   readonly signals?: Signals
   /** Present if the command must only read. By default it goes through the log, and may write. */
-  readonly read?: { readonly consistency: Consistency; readonly token: string } | undefined
+  readonly read?: { readonly mode: ReadMode; readonly token: string } | undefined
 }
 
 const CALLER: Requester = { acceptsLargeReplies: false, origin: 'application' }
@@ -126,7 +126,7 @@ export class CallQueue {
     call.state = 'submitted'
     if (!isOrdered) {
       const respond = this.#counted(group, (response) => this.#onResponse(call, response))
-      return entry.read(group, read?.consistency ?? 'log', respond, read?.token, read === undefined ? CALLER : READER)
+      return entry.read(group, read?.mode ?? 'log', respond, read?.token, read === undefined ? CALLER : READER)
     }
     this.#stream ??= replica.openStream()
     if (this.#stream === null || this.#waiting.length > 0) return this.#wait(call)

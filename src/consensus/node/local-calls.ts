@@ -1,6 +1,7 @@
 import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type Abortable, type Signals, takeSignal } from '../base/abort.ts'
 import { type Clock, pause } from '../base/clock.ts'
+import { assertMaxAge } from '../base/staleness.ts'
 import { CONSISTENCIES } from '../codec/client-messages.ts'
 import { assertBytes, assertNames, built } from '../execution/arguments.ts'
 import { encodeGroup, type GroupOptions } from '../execution/groups.ts'
@@ -32,6 +33,11 @@ export interface QueryOptions extends Abortable {
   readonly consistency?: Consistency | undefined
   /** For a `min` read: the `token` of any replica or client. Defaults to this replica's. */
   readonly token?: string | undefined
+  /**
+   * Instead of `consistency`: the read sees every write that was acknowledged this many ms before it began. It is local
+   * if this replica is that current, even without a quorum, and otherwise linearizable. An integer up to 86,400,000.
+   */
+  readonly maxAgeMs?: number | undefined
 }
 
 /** `session`, `first` and `acknowledged` are given together or not at all. */
@@ -43,7 +49,7 @@ export type Calls<Of> = Pick<Of, Extract<keyof Of, CallName>>
 type CallName =
   'propose' | 'query' | 'withSignal' | 'call' | 'callLocal' | 'put' | 'get' | 'delete' | 'increment' | 'transaction'
 
-const LINEARIZABLE = { consistency: 'linearizable', token: '' } as const
+const LINEARIZABLE = { mode: 'linearizable', token: '' } as const
 
 type LocalCallsOptions = CallQueueOptions & { readonly replica: Requests }
 
@@ -110,7 +116,7 @@ export class LocalCalls {
       })
       const { replica } = this.#options
       const { consistency = 'linearizable', token = consistency === 'min' ? replica.token : '' } = rest
-      return await this.#queue('reads').call(group, { signals, read: { consistency, token } })
+      return await this.#queue('reads').call(group, { signals, read: { mode: rest.maxAgeMs || consistency, token } })
     })
   }
 }
@@ -152,7 +158,8 @@ export function unlessInMachine<Result>(call: () => Promise<Result>): Promise<Re
 }
 
 function assertQuery(options: QueryOptions): void {
-  assertNames('a query', options, ['consistency', 'token', 'signal'])
+  assertNames('a query', options, ['consistency', 'token', 'maxAgeMs', 'signal'])
+  if (options.maxAgeMs !== undefined) assertMaxAge(options.maxAgeMs, options)
   const { consistency = 'linearizable', token } = options
   const invalid = (why: string) => new EpaxosError(ErrorCode.badCommand, `invalid ${why}`)
   if (!CONSISTENCIES.includes(consistency))
@@ -166,13 +173,14 @@ const RETRY_MS = 100
 
 /** Returns the function with which a watch polls one replica. The watch waits while the replica is not ready. */
 export function askReplica(replica: Pick<Requests, 'read'>, clock: Pick<Clock, 'after'> = realClock): WatchPoll {
-  return async (group, isOpen) => {
+  return async (group, isOpen, _, age) => {
     while (isOpen()) {
       const response = await new Promise<Uint8Array | Exclude<GroupResponse, { outcome: 'done' }>>((resolve) => {
         // The results are only valid until this callback returns.
-        replica.read(group, 'stale', (given) =>
-          resolve(given.outcome === 'done' ? onlyResult(given.results).slice() : given),
-        )
+        replica.read(group, age?.maxAgeMs || 'stale', (given) => {
+          if (given.outcome === 'done' && age !== undefined) age.replicaMs = given.ageMs ?? null
+          resolve(given.outcome === 'done' ? onlyResult(given.results).slice() : given)
+        })
       })
       if (response instanceof Uint8Array) return response
       if (response.code !== ErrorCode.notReady)

@@ -1,6 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { including, NO_SIGNALS, type Signals } from '../base/abort.ts'
 import { type Clock, pause } from '../base/clock.ts'
+import { settle } from '../base/staleness.ts'
 import { built } from '../execution/arguments.ts'
 import { encodeGroup } from '../execution/groups.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
@@ -53,6 +54,7 @@ const NO_OPTIONS = {}
 export class Replica<Machine extends StateMachine = AnyMachine> {
   readonly #options: ResolvedOptions
   readonly #clock: Clock
+  readonly #runtime: Pick<Clock, 'after'>
   readonly #security: Security
   readonly #service: Service
   // A view from `withSignal` inherits from its replica, so calls must not use private fields.
@@ -91,6 +93,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   protected constructor(parts: AnyParts, follow?: (parts: FollowerParts, failed: (error: Error) => void) => Service) {
     const { options, security, clock } = parts
     this.#clock = clock
+    this.#runtime = parts.runtime
     this.#options = options
     this.#security = security
     const failed = (error: Error) => {
@@ -250,6 +253,14 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   }
 
   /**
+   * Call this after a write was acknowledged. Once it resolves, every read that begins with this `maxAgeMs` or less
+   * sees the write, on any replica. It only waits, about 11 % longer than the bound. Rejects with `bad_command`.
+   */
+  settle(maxAgeMs: number): Promise<void> {
+    return settle(this.#runtime, maxAgeMs)
+  }
+
+  /**
    * Runs a read-only command on the local state, which may lack writes that other replicas have acknowledged. The
    * replica need not be ready. The command may see the state between two commands of a batch, but never a partly
    * applied command. Throws a `CommandError` (`refused`): `not_ready` during journal replay, before the bootstrap,
@@ -272,8 +283,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    */
   watch(prefix: IfWatchable<Machine, string | Uint8Array>, options: WatchOptions = {}): Watch {
     const ask = askReplica(localEntry(this.#service, this.#options.requestCheck), this.#clock)
-    const poll: WatchPoll = (group, isOpen) => ask(group, () => isOpen() && this.#closing === null)
-    return new Watch(prefix, options, poll, undefined, () => this[CALLS].holdWrites())
+    const poll: WatchPoll = (group, isOpen, ...rest) => ask(group, () => isOpen() && this.#closing === null, ...rest)
+    return new Watch(prefix, options, { clock: this.#clock, poll, hold: () => this[CALLS].holdWrites() })
   }
 
   /**

@@ -116,6 +116,7 @@ const ALLOWED_HEADERS = [
   'Epaxos-Request',
   'Epaxos-Acknowledged',
   'Epaxos-Token',
+  'Epaxos-Max-Age-Ms',
 ].join(', ')
 
 const EXPOSED_HEADERS = 'ETag, Epaxos-Token, Epaxos-Age-Ms, Epaxos-Ttl'

@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import type { IncomingMessage } from 'node:http'
+import { MAX_AGE_MS } from '../../consensus/base/staleness.ts'
 import { CONSISTENCIES, type Consistency } from '../../consensus/codec/client-messages.ts'
 import type { GroupOptions } from '../../consensus/execution/groups.ts'
 import { fromLatin1, latin1 } from '../../core/base/bytes.ts'
@@ -18,6 +19,7 @@ export const MAX_HEADER_LINES = 100
 /** Headers that add options to a command. They must not be repeated either. */
 const OPTIONS: ReadonlySet<string> = new Set([
   'epaxos-acknowledged',
+  'epaxos-max-age-ms',
   'epaxos-request',
   'epaxos-session',
   'epaxos-token',
@@ -338,6 +340,12 @@ export function parseConsistency(text = 'linearizable'): Consistency {
   const consistency = CONSISTENCIES.find((name) => name === text)
   if (consistency !== undefined) return consistency
   throw malformed(`invalid consistency: must be one of ${CONSISTENCIES.join(', ')}`)
+}
+
+/** Parses the header `Epaxos-Max-Age-Ms`; 0 if it is absent. Throws `malformed`. */
+export function maxAgeOf(text: string): number {
+  if (/^\d{0,8}$/.test(text) && Number(text) <= MAX_AGE_MS) return Number(text)
+  throw malformed(`invalid Epaxos-Max-Age-Ms: must be an integer from 0 to ${MAX_AGE_MS}`)
 }
 
 /** Seconds with up to three decimal places. */

@@ -35,6 +35,7 @@ import {
   fieldsOf,
   type Head,
   malformed,
+  maxAgeOf,
   NO_WEBSOCKET,
   parseConsistency,
   type RouteTarget,
@@ -157,7 +158,8 @@ export class Routes {
     const token = hasOptions ? header('epaxos-token') : ''
     // Validate the token before executing anything: the response merges it with the replica's token.
     if (token !== '' && replica.clusterId !== null) readToken(token, replica.clusterId)
-    const call = { replica, principal, reply, head, session, token }
+    const maxAgeMs = hasOptions ? maxAgeOf(header('epaxos-max-age-ms')) : 0
+    const call = { replica, principal, reply, head, session, token, maxAgeMs }
     // Nothing runs until the request is complete, so that a malformed body cannot contradict the response.
     if (method === 'put' || (method === 'post' && target.name !== 'timer')) this.#route(target, call)
     else reply.read(MAX_IGNORED_BODY_BYTES, () => this.#route(target, call))
@@ -199,7 +201,8 @@ export class Routes {
     if (target.name === 'members') return this.#whenReady(reply, () => this.#readChange(call))
     // During a change of epoch, the commands of the remaining routes wait in the replica.
     const { notReady, isChanging } = this.#replica
-    if (notReady !== null && !isChanging) return reply.refuse(ErrorCode.notReady, notReady.text)
+    const mayBeLocal = call.maxAgeMs > 0 && (target.name === 'transaction' || target.name === 'call')
+    if (notReady !== null && !isChanging && !mayBeLocal) return reply.refuse(ErrorCode.notReady, notReady.text)
     if (target.name === 'users') return listUsers(call)
     if (target.name === 'user') return changeUser(target.user, call, this.#port.accounts, this.#port.logger)
     checkNoRead(query)

@@ -1,6 +1,7 @@
 import { createServer, type Server, type Socket } from 'node:net'
 import { createServer as createTlsServer } from 'node:tls'
 import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
+import { MAX_AGE_MS } from '../../consensus/base/staleness.ts'
 import { formatAddress } from '../../consensus/node/base/addresses.ts'
 import { ANNOUNCE_MS, type DrainStage } from '../../consensus/node/base/drain.ts'
 import { guardedLogger, type Logger, SILENT } from '../../consensus/node/base/logger.ts'
@@ -77,6 +78,11 @@ export interface RedisOptions {
    * all replicas, for clients that expect the Sentinels to agree. Default false.
    */
   readonly singleMaster?: boolean
+  /**
+   * The staleness bound of the reads after `READONLY`, in ms, or 0 for no bound. With it, they are served within the
+   * bound even if the replica is not ready. By default the bound is 2,000, and the replica must be ready.
+   */
+  readonly localMaxAgeMs?: number | undefined
   /** The entries `FIRST-LAST=HOST:PORT` of all shards, as for `--redis-shards` (docs/shards.md). None by default. */
   readonly shards?: readonly string[]
   /** The password of the `default` user: at least 8 bytes, or null for none. Default: the secret of the replica. */
@@ -112,6 +118,11 @@ export async function serveRedis(given: Replica | Requests, options: RedisOption
   const secret = secretOfPort(replica, options.host, options.secret)
   if (options.masterName !== undefined && !/^\S+$/.test(options.masterName)) {
     const what = `invalid master name: must be one word, got ${JSON.stringify(options.masterName)}`
+    throw new EpaxosError(ErrorCode.configuration, what)
+  }
+  const { localMaxAgeMs = 0 } = options
+  if (!Number.isInteger(localMaxAgeMs) || localMaxAgeMs < 0 || localMaxAgeMs > MAX_AGE_MS) {
+    const what = `invalid localMaxAgeMs: must be an integer from 0 to ${MAX_AGE_MS}, got ${localMaxAgeMs}`
     throw new EpaxosError(ErrorCode.configuration, what)
   }
   if (typeof (options.singleMaster ?? false) !== 'boolean') {
@@ -150,6 +161,7 @@ export class RedisPort implements Port, RedisServer {
   readonly slowLog = new SlowLog()
   readonly settings = new Map<string, string>()
   readonly masterName: string
+  readonly localMode: 'local' | number
   readonly shards: ShardMap | null
   readonly listeners: Subscribers
   port: number
@@ -201,6 +213,7 @@ export class RedisPort implements Port, RedisServer {
       if (clients > 0) this.#warn({ clients }, 'disconnected subscribers: this replica has skipped messages')
     }
     this.deliveries = new Deliveries(replica, runtime, this.channels, () => this.#flush(), lost)
+    this.localMode = options.localMaxAgeMs === 0 ? Number.POSITIVE_INFINITY : (options.localMaxAgeMs ?? 'local')
     this.masterName = options.masterName ?? 'mymaster'
     this.#switches = new MasterSwitches(this, options.singleMaster ?? false)
     this.host = host

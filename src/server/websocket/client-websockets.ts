@@ -470,7 +470,7 @@ export class ClientWebSockets {
   }
 
   #onRequest(connection: ClientConnection, request: Request): void {
-    const { id, group, consistency, min, tokens, ordered } = request
+    const { id, group, consistency, min, tokens, ordered, maxAgeMs } = request
     const cost = group.length + REQUEST_OVERHEAD_BYTES
     connection.requestedBytes += cost
     try {
@@ -492,14 +492,14 @@ export class ClientWebSockets {
       if (isOldWatch && response.outcome === 'done') emptyOmitted(onlyResult(response.results))
       connection.inFlightBytes = less(connection.inFlightBytes, cost, 'bytes of requests')
       // The request itself would retain its whole frame, because its group is a view.
-      this.#respond(connection, { id, consistency, min, tokens }, response)
+      this.#respond(connection, { id, consistency, min, tokens, maxAgeMs }, response)
     }
     const { principal, account } = connection
     const requester = { acceptsLargeReplies: false, account }
     if (isFollowRequest(group)) {
       if (connection.mayFollow) this.#replica.serveFollower(group, respond, account)
       else respond(refusal(ErrorCode.forbidden, 'permission denied: following needs the follower secret'))
-    } else if (consistency !== 'log') principal.read(group, consistency, respond, min, requester)
+    } else if (consistency !== 'log') principal.read(group, maxAgeMs || consistency, respond, min, requester)
     else principal.submit(group, respond, ordered ? { ...requester, stream: 'session' } : requester)
   }
 
@@ -508,18 +508,18 @@ export class ClientWebSockets {
     request: Omit<Request, 'type' | 'group' | 'ordered'>,
     response: GroupResponse,
   ): void {
-    const { id, consistency, min, tokens } = request
+    const { id, consistency, min, tokens, maxAgeMs } = request
     // Responses to a disconnected client are not even encoded.
     if (connection.socket === null) return
     if (response.outcome !== 'done') {
       return this.#enqueue(connection, encodeNotDone(id, response.outcome, response.code, response.message))
     }
-    // This stale read was queued behind others whose large results are still unread.
-    if (consistency === 'stale' && connection.unsentBytes > MAX_IN_FLIGHT_BYTES) {
+    // This local read was queued behind others whose large results are still unread.
+    if ((consistency === 'stale' || maxAgeMs > 0) && connection.unsentBytes > MAX_IN_FLIGHT_BYTES) {
       return this.#enqueue(connection, encodeNotDone(id, 'refused', OVER_LIMIT.code, OVER_LIMIT.message))
     }
     const token = tokens ? union(this.#replica.token, min) : ''
-    const ageMs = consistency === 'stale' ? this.#replica.ageMs : null
+    const { ageMs = consistency === 'stale' ? this.#replica.ageMs : null } = response
     this.#enqueue(connection, encodeDone(id, fitIntoFrame(response.results), token, ageMs))
   }
 

@@ -13,6 +13,8 @@ export interface LocalCallOptions extends Abortable {
   readonly consistency?: 'min' | 'stale'
   /** For `min`: the `token` of any client or replica. Defaults to that of the caller. */
   readonly token?: string
+  /** Instead of both: see `ReadOptions.maxAgeMs`. If the replica is not that current, the call is linearizable. */
+  readonly maxAgeMs?: number
 }
 
 /** Builds a local call, and completes its options. Throws an `EpaxosError` with code `bad_command`. */
@@ -21,11 +23,14 @@ export function localCall<Result>(
   args: readonly unknown[],
   options: LocalCallOptions,
 ): Call<Result> & { readonly read: LocalCallOptions } {
-  assertNames('a local call', options, ['consistency', 'token', 'signal'])
+  assertNames('a local call', options, ['consistency', 'token', 'maxAgeMs', 'signal'])
   const { consistency = 'min' } = options
   if (consistency !== 'min' && consistency !== 'stale')
     throw new EpaxosError(ErrorCode.badCommand, `invalid consistency: must be min or stale, got ${consistency}`)
   if (!Array.isArray(args))
     throw new EpaxosError(ErrorCode.badCommand, `invalid arguments: must be an array, got ${typeof args}`)
-  return { ...jsonCall<Result>(name, args), read: { ...options, consistency } }
+  return {
+    ...jsonCall<Result>(name, args),
+    read: options.maxAgeMs === undefined ? { ...options, consistency } : options,
+  }
 }

@@ -121,7 +121,7 @@ test('data at a limit is encoded, and data beyond it is not', () => {
     MAX_RESULTS_BYTES,
   )
   assert.equal(fromClient(encodeRequest(1, nothing, { consistency: 'stale' })), [
-    { type: 4, id: 1, group: nothing, consistency: 'stale', min: '', tokens: false, ordered: false },
+    { type: 4, id: 1, group: nothing, consistency: 'stale', min: '', tokens: false, ordered: false, maxAgeMs: 0 },
   ])
   throws(() => fromServer(encodeChallenge({ nonce: new Uint8Array(31), needsSecret: true })), 'malformed')
 })

@@ -314,8 +314,8 @@ export function clientMessage(random: Random, type: client.ClientMessageType): C
         otherMachine: random.chance(0.5),
       }
     }
-    case client.ClientMessageType.request:
-      return {
+    case client.ClientMessageType.request: {
+      const request = {
         type,
         id,
         group: bytes(random, random.below(100)),
@@ -323,7 +323,10 @@ export function clientMessage(random: Random, type: client.ClientMessageType): C
         min: random.pick(['', '', 'ab12-0-1.2.3']),
         tokens: random.chance(0.5),
         ordered: random.chance(0.5),
+        maxAgeMs: 0,
       }
+      return random.chance(0.2) ? { ...request, min: '', ordered: false, maxAgeMs: random.pick([1, 600]) } : request
+    }
     case client.ClientMessageType.response: {
       const outcome = random.pick(Object.values(client.ResponseOutcome))
       const done = outcome === client.ResponseOutcome.done

@@ -83,6 +83,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
   regions: {
     latencies: ['system', 'keys', ...AT_SITE],
     ycsb: ['system', 'workload', 'connections', ...AT_SITE],
+    local: ['system', 'reads', ...AT_SITE, 'localPercent', 'writeP50Ms'],
     slow: ['system', 'slow', 'keys', ...AT_SITE],
     pauses: ['system', 'frozen', 'times', 'pauseMs', 'failed'],
   },

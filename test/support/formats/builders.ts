@@ -18,10 +18,19 @@ export function buildHotClient(message: Request | Response): Uint8Array {
   return builder.asUint8Array()
 }
 
-function requestBody(builder: Builder, { id, group, consistency, min, tokens, ordered }: Request): Offset {
+function requestBody(builder: Builder, { id, group, consistency, min, tokens, ordered, maxAgeMs }: Request): Offset {
   const bytes = builder.createByteVector(group)
   const minimum = min === '' ? 0 : builder.createByteVector(text.encode(min))
-  return RequestBody.createRequest(builder, id, bytes, CONSISTENCIES.indexOf(consistency), minimum, tokens, ordered)
+  return RequestBody.createRequest(
+    builder,
+    id,
+    bytes,
+    CONSISTENCIES.indexOf(consistency),
+    minimum,
+    tokens,
+    ordered,
+    maxAgeMs,
+  )
 }
 
 const text = new TextEncoder()

@@ -41,7 +41,7 @@ async function library(site: Site, writes: boolean): Promise<Request> {
 function embedded({ servers: { replica }, process: clock }: Site, writes: boolean): Request {
   const queue = new CallQueue({ replica, clock, requestTimeoutMs: 5000, isOrdered: false, hasEnded: () => false })
   if (writes) return () => queue.call(encodeGroup([putCommand(randomKey(), VALUE)]))
-  return () => queue.call(encodeGroup([getCommand(randomKey())]), { read: { consistency: 'linearizable', token: '' } })
+  return () => queue.call(encodeGroup([getCommand(randomKey())]), { read: { mode: 'linearizable', token: '' } })
 }
 
 async function sample(load: string, units: number, action: () => Promise<unknown>): Promise<void> {

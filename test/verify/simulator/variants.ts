@@ -216,7 +216,8 @@ export function withApplications(options: Options): Options {
   const atomic = stream(options.seed, 'atomic reads').chance(0.3) ? (['atomic'] as const) : []
   const followers = stream(options.seed, 'followers').chance(0.4) ? (['followers'] as const) : []
   const waiters = stream(options.seed, 'waiters').chance(0.2) ? (['waiters'] as const) : []
-  const applications = { ...drawn, scenarios: [...drawn.scenarios, ...atomic, ...followers, ...waiters] }
+  const bounded = stream(options.seed, 'bounded reads').chance(0.5) ? (['bounded'] as const) : []
+  const applications = { ...drawn, scenarios: [...drawn.scenarios, ...atomic, ...followers, ...waiters, ...bounded] }
   return mostlyAvailable({ ...options, strings: few, applications }, random)
 }
 

@@ -43,6 +43,8 @@ export type GroupResponse =
        * the client's later reads that are in flight may be out of order.
        */
       readonly precedesLaterReads?: boolean
+      /** For a watch: `Requests.ageMs` if no further change is known here, and otherwise null. */
+      readonly ageMs?: number | null
     }
   | {
       readonly outcome: Outcome
@@ -102,6 +104,8 @@ export interface Requester {
   readonly origin?: 'application' | 'replica'
   /** Whether a group that may write is refused with `bad_command`. By default it goes through the log. */
   readonly onlyReads?: boolean
+  /** Whether a group with a bound is `ordered` if the local state cannot serve it. */
+  readonly isOrdered?: boolean
   /**
    * Lets the client write into the reserve above the memory limit. The replica records in `owedBytes`, initially 0, how
    * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
@@ -228,7 +232,14 @@ export type { Consistency }
  * `local` reads the local state of a ready replica, which may lack the writes that other replicas have acknowledged in
  * the last {@link MAX_LOCAL_AGE_MS}. If the state may be older, or a key may have expired, the group is `ordered`.
  */
-export type ReadMode = Consistency | 'ordered' | 'local'
+export type NamedMode = Consistency | 'ordered' | 'local'
+
+/**
+ * A number is a bound in ms. The group reads the local state if that is within the bound and no key may have expired,
+ * even on a replica that is not ready. Otherwise it is `linearizable`. It is refused if it may write. For a watch, the
+ * bound makes the replica respond so often that `Watch.ageMs` stays within it.
+ */
+export type ReadMode = NamedMode | number
 
 /** The staleness bound of `local` reads. It exceeds the age that the state of an idle, healthy replica reaches. */
 export const MAX_LOCAL_AGE_MS = 2000
@@ -437,7 +448,7 @@ export interface Requests {
 
   /**
    * The staleness bound: the local state may lack writes that were acknowledged in the last `ageMs` ms. Null if
-   * unknown.
+   * unknown. It includes suspensions of the machine, and a margin for its clock.
    */
   readonly ageMs: number | null
 

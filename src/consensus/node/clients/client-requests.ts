@@ -17,6 +17,7 @@ import {
   type Consistency,
   type EpochInstance,
   type GroupResponse,
+  type NamedMode,
   notReadyRefusal,
   type ReadMode,
   type Requester,
@@ -25,11 +26,11 @@ import {
   type Stream,
 } from '../base/requests.ts'
 import type { ChangeWait } from './change-wait.ts'
+import { type ReadRoutes, startsWithQuery, withoutBound } from './read-routes.ts'
+import type { Freshness } from './reads/freshness.ts'
 import { probedLate } from './reads/read-groups.ts'
-import type { Freshness } from './reads/readiness.ts'
 import type { Reads } from './reads/reads.ts'
 import { withRepeats } from './reads/repeats.ts'
-import { type ReadRoutes, startsWithQuery } from './reads/routes.ts'
 import type { StaleReads } from './reads/stale-reads.ts'
 import type { AgreedTime } from './time/agreed-time.ts'
 import type { Expiries } from './time/expiries.ts'
@@ -158,7 +159,8 @@ export class ClientRequests {
     requester: Requester,
     isWatching: boolean,
   ): void {
-    const consistency = mode === 'ordered' || mode === 'local' ? 'linearizable' : mode
+    if (typeof mode === 'number' && !isWatching) return this.#admitWithin(group, mode, counted, requester)
+    const consistency = mode === 'log' || mode === 'stale' || mode === 'min' ? mode : 'linearizable'
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     if (this.#change.sinceMs > Number.NEGATIVE_INFINITY && this.#change.holds(requester.account)) {
       if (mayWait(mode, requester, isWatching)) return this.#hold(Uint8Array.from(group), mode, counted, min, requester)
@@ -176,7 +178,8 @@ export class ClientRequests {
     const isSteady = nowMs <= serving.time.knownUntilMs && nowMs <= serving.timeHold.checkedUntilMs
     if (typeof requester.stream === 'object') this.#streams.carries(requester.stream.chain, group.length)
     try {
-      if (isWatching) serving.watches.submit(group, counted)
+      if (typeof mode === 'number') serving.watches.submit(group, counted, mode)
+      else if (isWatching) serving.watches.submit(group, counted)
       else if (isQuery) {
         if (serving.state.isSuspended) throw new EpaxosError(ErrorCode.notReady, DISK_FULL.text)
         serving.routes.query(group, mode, this.#holdingAgain(group, mode, counted, min, requester), min, requester)
@@ -186,6 +189,17 @@ export class ClientRequests {
       return counted(refusalBy(error))
     }
     serving.arm()
+  }
+
+  #admitWithin(group: Uint8Array, maxAgeMs: number, counted: Respond, requester: Requester): void {
+    try {
+      if (this.#whyNot('min') === null && this.#serving?.routes.submitWithin(group, maxAgeMs, counted, requester))
+        return
+    } catch (error) {
+      return counted(refusalBy(error))
+    }
+    const [mode, reader] = withoutBound(requester)
+    this.#admit(group, mode, counted, '', reader, false)
   }
 
   /** Admits the group again after the change of epoch. Its port has counted it against the memory budget. */
@@ -248,7 +262,8 @@ export class ClientRequests {
   }
 
   get ageMs(): number | null {
-    return this.#serving?.freshness.ageMs(this.#clock.now()) ?? null
+    this.#serving?.freshness.ask()
+    return this.#serving?.freshness.ageMs ?? null
   }
 
   /** Why a request with this consistency is refused now, or null. The later stages do not check this again. */
@@ -262,7 +277,7 @@ export class ClientRequests {
   #dispatchOrHold(
     to: ServingParts,
     group: Uint8Array,
-    mode: ReadMode,
+    mode: NamedMode,
     respond: Respond,
     min: string,
     nowMs: number,
@@ -277,7 +292,6 @@ export class ClientRequests {
       to.routes.submit(copy, mode, probedLate(respond), min, sinceMs, requester),
     )
   }
-
 }
 
 /**

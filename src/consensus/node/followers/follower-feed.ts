@@ -61,7 +61,7 @@ export interface FeedingMember {
   }
   readonly core: { readonly executed: Pick<ExecutedView, 'runs'> }
   readonly checkpointer: { take(): Promise<CheckpointReader> } | null
-  readonly freshness: { freshMs(): number | null }
+  readonly freshness: { readonly freshMs: number | null; ask(): void; want(maxAgeMs: number): void }
   readonly time: { now(): number | null }
   readonly watches: { keep(): void }
   arm(): void
@@ -132,6 +132,12 @@ export class FollowerFeed {
     this.#sendSoon()
   }
 
+  /** Called after a freshness check, within a turn. */
+  confirmed(): void {
+    if (this.#followers.values().some(({ stream }) => stream?.hasBound))
+      this.#options.clock.soon(() => this.#send('check'))
+  }
+
   /** Drops the log and ends all streams, because the state was replaced, the replica stops, or no follower is left. */
   reset(): void {
     this.#stopTimer()
@@ -156,6 +162,8 @@ export class FollowerFeed {
       if (request.type === 'open') return respond({ outcome: 'done', results: this.#open(account, request.from) })
       if (!follower?.stream) throw ENDED
       follower.stream.addCredit(respond, request.sentMs, nowMs)
+      follower.stream.hasBound = request.maxAgeMs !== undefined
+      if (request.maxAgeMs !== undefined) this.#member.freshness.want(request.maxAgeMs)
       if (!follower.stream.isIdle) this.#sendSoon()
     } catch (error) {
       respond(refusalBy(error))
@@ -236,7 +244,7 @@ export class FollowerFeed {
     else if (checkpoint !== null && (!checkpoint.isUsable || nowMs - checkpoint.usedMs > UNUSED_MS)) checkpoint.close()
     if (nowMs - this.#askedMs > KEEP_MS) this.reset()
     if (this.#streams > 0) {
-      this.#send(true)
+      this.#send('heartbeat')
       // The next freshness check starts in a turn.
       if (notReady === null) this.#member.arm()
     } else if (isUnfit) this.#options.flush()
@@ -262,15 +270,18 @@ export class FollowerFeed {
     clock.after(Math.max(this.#sentMs + PACE_MS - clock.now(), 0), () => {
       this.#isSendDue = false
       this.#sentMs = clock.now()
-      this.#send(false)
+      this.#send('entries')
     })
   }
 
-  #send(isHeartbeat: boolean): void {
-    const source = { freshMs: this.#member.freshness.freshMs(), timeMs: this.#member.time.now() }
+  #send(cause: 'entries' | 'heartbeat' | 'check'): void {
+    const { freshness, time } = this.#member
+    const source = { freshMs: freshness.freshMs, timeMs: time.now() }
+    freshness.ask()
     for (const follower of this.#followers.values()) {
+      if (cause === 'check' && follower.stream?.hasBound !== true) continue
       try {
-        const bytes = follower.stream?.send(source, isHeartbeat) ?? 0
+        const bytes = follower.stream?.send(source, cause !== 'entries') ?? 0
         this.#sentBytes += bytes
         if (bytes > 0 && !follower.stream?.isIdle) this.#sendSoon()
       } catch (error) {

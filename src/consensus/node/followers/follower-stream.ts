@@ -24,6 +24,8 @@ export interface SourceState {
 export class FollowerStream {
   /** The pieces of the checkpoint that are left; null if there are none. */
   checkpoint: Iterator<Piece | null, void> | null
+  /** Whether the reads of the follower have a bound, so that it gets the result of each freshness check at once. */
+  hasBound = false
   readonly #account: Account
   #segment: Segment
   #at = 0

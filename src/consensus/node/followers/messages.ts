@@ -53,8 +53,11 @@ export type FollowRequest =
   | ({ readonly type: 'keep' } & FollowerReport)
   /** Starts the stream of this connection with all that `from` lacks; without a position, with a checkpoint too. */
   | { readonly type: 'open'; readonly from: Position | null }
-  /** One credit for a {@link Piece}. `sentMs` is an integer time of the follower, which the member only echoes. */
-  | { readonly type: 'more'; readonly sentMs: number }
+  /**
+   * One credit for a {@link Piece}. `sentMs` is an integer time of the follower, which the member only echoes.
+   * While its reads have a bound, `maxAgeMs` is the age that it needs of the member. Release 0.7.0 ignores that.
+   */
+  | { readonly type: 'more'; readonly sentMs: number; readonly maxAgeMs?: number | undefined }
   /** Announces a clean stop, after which the member does not list the follower as missing. */
   | { readonly type: 'leave' }
 
@@ -94,8 +97,10 @@ export function isFollowRequest(group: Uint8Array): boolean {
 
 export function encodeFollowRequest(request: FollowRequest): Uint8Array {
   out.u8(REQUESTS.indexOf(request.type))
-  if (request.type === 'more') out.u64(request.sentMs)
-  else if (request.type === 'keep') {
+  if (request.type === 'more') {
+    out.u64(request.sentMs)
+    if (request.maxAgeMs !== undefined) out.u32(request.maxAgeMs)
+  } else if (request.type === 'keep') {
     writeText(request.name)
     writeVersion(request.known)
     writeOptional(request.ageMs)
@@ -114,7 +119,7 @@ export function encodeFollowRequest(request: FollowRequest): Uint8Array {
 export function decodeFollowRequest(group: Uint8Array): FollowRequest {
   return decode(group.subarray(GROUP_HEADER_BYTES + 4), (from) => {
     const type = REQUESTS[from.u8()]
-    if (type === 'more') return { type, sentMs: from.u64() }
+    if (type === 'more') return { type, sentMs: from.u64(), ...(!from.hasEnded && { maxAgeMs: from.u32() }) }
     if (type === 'keep')
       return { type, name: readText(from), known: readVersion(from), ageMs: readOptional(from), isWatched: !!from.u8() }
     if (type === 'leave') return { type }

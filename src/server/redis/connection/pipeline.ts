@@ -63,7 +63,7 @@ export class Pipeline {
   isSettling = false
   /** When the unparsed input arrived, in ms, up to each position. Empty if its wait does not count. */
   chunks: { readonly endBytes: number; readonly atMs: number }[] = []
-  readonly #port: Pick<Port, 'replica' | 'runtime'>
+  readonly #port: Pick<Port, 'replica' | 'runtime' | 'localMode'>
   readonly #account: Account
   readonly #listener: PipelineListener
   readonly #undelivered: UndeliveredPops
@@ -91,7 +91,11 @@ export class Pipeline {
   #lastMessages: LastMessages | null = null
   readonly #signal = { aborted: false }
 
-  constructor(port: Pick<Port, 'replica' | 'runtime' | 'putBacks'>, account: Account, listener: PipelineListener) {
+  constructor(
+    port: Pick<Port, 'replica' | 'runtime' | 'localMode' | 'putBacks'>,
+    account: Account,
+    listener: PipelineListener,
+  ) {
     this.#account = account
     this.#port = port
     this.#listener = listener
@@ -231,7 +235,7 @@ export class Pipeline {
         putsBack: group.hasPops && group.onlyPops,
         arrivedMs: arrivalsMs[0],
       }
-      group.submit(replica, requester, (added?.respond as typeof respond | undefined) ?? respond)
+      group.submit(replica, requester, (added?.respond as typeof respond | undefined) ?? respond, this.#port.localMode)
     }
   }
 

@@ -219,8 +219,13 @@ export class PlanGroup {
     return true
   }
 
-  /** Calls `respond` once; with null if the group did not go to the replica. */
-  submit(replica: Requests, requester: Requester, respond: (response: GroupResponse | null) => void): void {
+  /** Calls `respond` once; with null if the group did not go to the replica. See `Port.localMode`. */
+  submit(
+    replica: Requests,
+    requester: Requester,
+    respond: (response: GroupResponse | null) => void,
+    localMode: 'local' | number = 'local',
+  ): void {
     const wait = this.plans[0]?.wait
     // Defer the response: another client may end the wait while writing its own replies into the shared buffer.
     if (wait !== undefined) return wait(() => queueMicrotask(() => respond(null)))
@@ -228,7 +233,10 @@ export class PlanGroup {
     // A filtered plan bypasses authorization: its reply omits the keys that the client may not read.
     const isFiltered = this.plans[0]?.isFiltered === true
     const asked = isFiltered ? replica : (this.principal as Principal)
-    if (this.isLocal) asked.read(group, 'local', respond, '', requester)
+    // The steps of scans and of blocked commands run alone, and have their own reasons to be local.
+    if (this.isLocal && localMode !== 'local' && this.plans[0]?.isAlone !== true)
+      asked.read(group, localMode, respond, '', { ...requester, isOrdered: true })
+    else if (this.isLocal) asked.read(group, 'local', respond, '', requester)
     else if (isFiltered && replica.follower)
       readFiltered(replica, this.principal as Principal, group, respond, requester)
     // The reads of one plan have no order, so a concurrent write of one key does not send the others to the log.

@@ -241,10 +241,17 @@ test('a watch and a secret do not keep the Buffer of the caller', async () => {
   const buffer = Buffer.from('12345678')
   const secret = checkedSecrets(buffer) as Uint8Array
   let prefix: Uint8Array = buffer
-  const watch = new Watch(buffer, {}, async (group) => {
-    prefix = decodeWatch(group).prefix
-    return null
-  })
+  const watch = new Watch(
+    buffer,
+    {},
+    {
+      clock: { now: () => 0, wall: () => 0 },
+      async poll(group) {
+        prefix = decodeWatch(group).prefix
+        return null
+      },
+    },
+  )
   buffer.fill(0)
   await watch.batches().next()
   assert.equal([Buffer.from(prefix).toString(), Buffer.from(secret).toString()], ['12345678', '12345678'])

@@ -10,7 +10,14 @@ import { withSmallLimits } from '../../simulator/faults/limits.ts'
 import { acrossRegions } from '../../simulator/faults/regions.ts'
 import { strandedWrite } from '../../simulator/faults/stranded.ts'
 import { drawOptions, type Options, withRelay } from '../../simulator/options.ts'
-import { ATOMIC_READS, publishing, running, TIMERS, WATCH_AND_LEARNER } from '../../simulator/scenarios/applications.ts'
+import {
+  ATOMIC_READS,
+  BOUNDED_READS,
+  publishing,
+  running,
+  TIMERS,
+  WATCH_AND_LEARNER,
+} from '../../simulator/scenarios/applications.ts'
 import { FAST_CLOCK, LONG_STRINGS } from '../../simulator/scenarios/clients.ts'
 import { LOADS } from '../../simulator/scenarios/loads.ts'
 import { MIXED_BINARIES } from '../../simulator/scenarios/membership.ts'
@@ -55,6 +62,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   writes: withScenario('writes'),
   reads: withLostCommits,
   atomic: ({ seed }) => ({ ...ATOMIC_READS.options, seed }),
+  bounded: ({ seed }) => ({ ...BOUNDED_READS.options, seed }),
   timers: ({ seed }) => ({ ...TIMERS.options, seed }),
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),

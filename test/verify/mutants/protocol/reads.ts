@@ -169,8 +169,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     patches: [
       {
         file: 'core/engine/footprint.ts',
-        from: '    if (keyWords !== 2 || this.#writeWords > 0',
-        to: '    if (keyWords < 2 || this.#writeWords > 0',
+        from: '    if (this.#namespaceAt < 0) {\n      for',
+        to: '    if (words > 2) {} else if (this.#namespaceAt < 0) {\n      for',
       },
     ],
     detector: { by: 'simulator', variant: 'atomic' },
@@ -318,9 +318,9 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'the age of a stale read counts from the last check, finished or not',
     patches: [
       {
-        file: 'consensus/node/clients/reads/readiness.ts',
-        from: 'nowMs - this.#freshMs\n',
-        to: 'nowMs - this.#begunMs\n',
+        file: 'consensus/node/clients/reads/freshness.ts',
+        from: '    this.#begunMs = nowMs\n',
+        to: '    this.#begunMs = nowMs\n    this.#fresh = begun\n',
       },
     ],
     detector: { by: 'simulator' },

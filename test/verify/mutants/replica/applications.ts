@@ -85,19 +85,29 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: "isWatching ? 'linearizable' : mode === 'local' ? 'stale' : consistency",
   }),
   mutant('local read: an expired key is visible', 'local', {
-    file: 'consensus/node/clients/reads/routes.ts',
-    from: ' && !expiries.mayBeDue(group, undefined, lagMs())',
+    file: 'consensus/node/clients/read-routes.ts',
+    from: ' && !this.#mayBeDue(group)',
     to: '',
   }),
   mutant('local read: no key expires without a majority', 'unnoticed cut', {
-    file: 'consensus/node/clients/reads/routes.ts',
-    from: '!expiries.mayBeDue(group, undefined, lagMs())',
+    file: 'consensus/node/clients/read-routes.ts',
+    from: '!this.#mayBeDue(group)',
     to: 'expiries.before(group) === null',
   }),
   mutant('local read: the state may have any age', 'unnoticed cut', {
-    file: 'consensus/node/clients/reads/routes.ts',
-    from: '<= MAX_LOCAL_AGE_MS',
-    to: '>= 0',
+    file: 'consensus/node/clients/read-routes.ts',
+    from: 'this.#isWithin(MAX_LOCAL_AGE_MS)',
+    to: 'true',
+  }),
+  mutant('bounded read: the age has no margin for a slow clock', 'bounded', {
+    file: 'consensus/base/staleness.ts',
+    from: 'const DRIFT = 0.101',
+    to: 'const DRIFT = 0',
+  }),
+  mutant('bounded read: the age leaves out a suspension', 'bounded', {
+    file: 'consensus/base/staleness.ts',
+    from: 'return nowMs + suspendedMs',
+    to: 'return nowMs',
   }),
   mutant('application: a change of a key wakes no blocked client', 'queues', {
     file: 'server/redis/blocking/waiting.ts',

@@ -22,7 +22,7 @@ export const RESOURCE_USE: readonly Mutant[] = [
     patches: [
       {
         file: 'server/websocket/client-websockets.ts',
-        from: '{ id, consistency, min, tokens }, response)',
+        from: '{ id, consistency, min, tokens, maxAgeMs }, response)',
         to: 'request, response)',
       },
     ],

@@ -3,6 +3,7 @@ import { Violation } from '../checks/violation.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'
 import { AtomicReads } from './atomic-reads.ts'
+import { BoundedReads } from './bounded-reads.ts'
 import { CallOrder } from './call-order.ts'
 import { EmbeddedClient } from './embedded-client.ts'
 import { Followers } from './followers.ts'
@@ -36,6 +37,7 @@ export type ScenarioName =
   | 'messages'
   | 'timers'
   | 'followers'
+  | 'bounded'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
@@ -77,6 +79,7 @@ export class Applications {
     this.#queues = new Queues(world)
     const streams = new CallOrder()
     const local = new LocalReads(world)
+    const followers = new Followers(world, this.#servers)
     const all: Record<ScenarioName, Scenario> = {
       streams,
       writes: new WriteOrder(),
@@ -89,7 +92,8 @@ export class Applications {
       local,
       messages: new Messages(world),
       timers: new Timers(world),
-      followers: new Followers(world, this.#servers),
+      followers,
+      bounded: new BoundedReads(world, () => followers.readers),
     }
     this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
     // Both the servers and the library continue in microtasks.

@@ -11,8 +11,10 @@ import { urlOf } from '../../../support/clusters/members.ts'
 import { Violation } from '../checks/violation.ts'
 import type { ReplicaRun } from '../cluster/replica-run.ts'
 import type { World } from '../cluster/world.ts'
+import { MAX_SLEW } from '../faults/slew.ts'
+import type { Reader } from './bounded-reads.ts'
 import { Counter } from './counter.ts'
-import { Host, MAX_DRIFT } from './host.ts'
+import { Host } from './host.ts'
 import type { LibraryClient } from './library-client.ts'
 import { Failure, type RedisClient } from './redis-client.ts'
 import { runtimeOf } from './runtime.ts'
@@ -23,9 +25,12 @@ import { openSocket } from './socket.ts'
 const KEY = `${APP}followed`
 const FOLLOWERS = 2
 
-/** The chance per step that a follower is paused, and that it is restarted. */
+/** The chance per step that a follower is paused or suspended, and that it is restarted. */
 const PAUSES = 0.02
 const RESTARTS = 0.005
+
+/** The clocks of half the followers are slewed for this long, and then back. */
+const SLEW_MS = 3000
 
 /** After the faults, each follower has the state of the members within this time. */
 const CATCH_UP_MS = 60_000
@@ -51,6 +56,7 @@ export class FollowerRun {
     const resolved = resolveOptions({ follow: urls, tls: false, machine, cluster, requestTimeoutMs })
     // Followers run the newer of two binaries.
     const options = { ...resolved, known: { ...resolved.known, machine: 1 } }
+    if (random.chance(0.5)) process.slew.begin(world.time.now, random.pick([-MAX_SLEW, MAX_SLEW]), SLEW_MS)
     const runtime = runtimeOf(process, random)
     const client = {
       ...runtime,
@@ -77,7 +83,11 @@ export class FollowerRun {
     const { world, process, name } = this.host
     const ask = askReplica(this.follower, process)
     let mayJump = true
-    const watch = new Watch(KEY, { present: true }, (group, isOpen) => ask(group, () => isOpen() && !this.#isClosed))
+    const watch = new Watch(
+      KEY,
+      { present: true },
+      { clock: process, poll: (group, isOpen) => ask(group, () => isOpen() && !this.#isClosed) },
+    )
     for await (const change of watch) {
       if (change.type === 'compacted') {
         if (this.follower.metrics().followerLoads < 2) throw new Violation('Followers', `${name} compacts a watch`)
@@ -109,8 +119,8 @@ export class FollowerRun {
 }
 
 /**
- * Followers replicate whatever all clients do, and are paused and restarted. Clients increment one counter through
- * members and followers. On a follower, no read is older than it claims, the counter never goes back, forwarded
+ * Followers replicate whatever all clients do, and are paused, suspended and restarted. Clients increment one counter
+ * through members and followers. On a follower, no read is older than it claims, the counter never goes back, forwarded
  * operations are linearizable, a watch misses nothing, and at the end the state is that of the members.
  */
 export class Followers implements Scenario {
@@ -125,6 +135,15 @@ export class Followers implements Scenario {
   constructor(world: World, servers: ReadonlyMap<ReplicaRun, Servers>) {
     this.#world = world
     this.#servers = servers
+  }
+
+  get readers(): Reader[] {
+    return this.#runs.filter(Boolean).map(({ host: { name, process }, follower }) => ({
+      name,
+      kind: 'follower',
+      process,
+      read: follower.read.bind(follower),
+    }))
   }
 
   async redis(client: RedisClient): Promise<void> {
@@ -145,7 +164,8 @@ export class Followers implements Scenario {
       this.#start(at)
       await run.close()
     } else if (!world.healed && random.chance(PAUSES)) {
-      process.pause()
+      if (random.chance(0.5)) process.pause()
+      else process.sleep()
       world.time.after(3000 * random.next(), () => process.resume())
     } else if (run.follower.notReady === null) await this.#forward(run, host)
   }
@@ -181,7 +201,7 @@ export class Followers implements Scenario {
     if (follower.notReadable !== null || host.process.paused) return
     const { command, parse } = calls.get(KEY)
     const [value, ageMs] = [Number(parse(follower.readStale(command))), follower.ageMs as number]
-    const freshMs = this.#world.time.now - ageMs / (1 - MAX_DRIFT)
+    const freshMs = this.#world.time.now - ageMs
     const oldest = this.#history.findLast(({ atMs }) => atMs < freshMs)?.value ?? 0
     if (value < oldest)
       throw new Violation('Followers', `${host.name} reads ${value} at an age of ${ageMs} ms, and not ${oldest}`)

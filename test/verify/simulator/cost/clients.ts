@@ -61,7 +61,7 @@ function embedded({ runner: { requests, shared }, process }: Site, isOrdered: bo
   const options = { replica, clock: process, requestTimeoutMs: 5000, hasEnded: () => false }
   const logged = new CallQueue({ ...options, isOrdered })
   const unlogged = new CallQueue({ ...options, isOrdered: false })
-  const read = { consistency: 'linearizable', token: '' } as const
+  const read = { mode: 'linearizable', token: '' } as const
   return ({ bytes, reads }) =>
     reads ? unlogged.call(encodeGroup([bytes]), { read }) : logged.call(encodeGroup([bytes]))
 }

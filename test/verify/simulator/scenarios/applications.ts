@@ -34,6 +34,31 @@ export const ATOMIC_READS: Scenario = {
   ],
 }
 
+/** The member is cut off during both faults: a ready one would wait for the agreed time after a suspension anyway. */
+export const BOUNDED_READS: Scenario = {
+  name: 'reads have a bound, while a member with a slow clock is cut off and suspended, and another is added',
+  options: running(
+    { scenarios: ['bounded', 'followers'], redis: 6, library: 2, thinkMs: 40, delayMs: 0.1 },
+    {
+      durationMs: 7500,
+      changes: {},
+      faults: [
+        isolate(1000, 0, 2700),
+        { atMs: 2000, kind: 'sleep', replica: 0, forMs: 1600 },
+        { atMs: 4400, kind: 'slew', replica: 0, rate: -0.1, forMs: 2800 },
+        isolate(4700, 0, 2400),
+        { atMs: 7200, kind: 'change', what: 'add', replica: 2, member: 0, force: false },
+      ],
+    },
+  ),
+  reaches: [
+    'reads with a bound at a member: local',
+    'reads with a bound at a member: later',
+    'reads with a bound at a follower: local',
+    'writes that have settled',
+  ],
+}
+
 export const WATCH_AND_LEARNER: Scenario = {
   name: 'transactions contend while a learner joins',
   options: running(
@@ -170,6 +195,7 @@ export const APPLICATIONS: readonly Scenario[] = [
     ),
     reaches: ['EXEC done under WATCH', 'EXEC aborted by WATCH', 'named scripts on a hash tag', 'Redis error NOSCRIPT'],
   },
+  BOUNDED_READS,
   WATCH_AND_LEARNER,
   {
     name: 'applications lack the agreed time, because one replica is cut off and another has a wrong clock',

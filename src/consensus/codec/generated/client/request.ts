@@ -74,8 +74,13 @@ ordered():boolean {
   return offset ? !!this.bb!.readInt8(this.bb_pos + offset) : false;
 }
 
+maxAgeMs():number {
+  const offset = this.bb!.__offset(this.bb_pos, 16);
+  return offset ? this.bb!.readUint32(this.bb_pos + offset) : 0;
+}
+
 static startRequest(builder:flatbuffers.Builder) {
-  builder.startObject(6);
+  builder.startObject(7);
 }
 
 static addId(builder:flatbuffers.Builder, id:number) {
@@ -126,13 +131,17 @@ static addOrdered(builder:flatbuffers.Builder, ordered:boolean) {
   builder.addFieldInt8(5, +ordered, +false);
 }
 
+static addMaxAgeMs(builder:flatbuffers.Builder, maxAgeMs:number) {
+  builder.addFieldInt32(6, maxAgeMs, 0);
+}
+
 static endRequest(builder:flatbuffers.Builder):flatbuffers.Offset {
   const offset = builder.endObject();
   builder.requiredField(offset, 6) // group
   return offset;
 }
 
-static createRequest(builder:flatbuffers.Builder, id:number, groupOffset:flatbuffers.Offset, consistency:Consistency, minOffset:flatbuffers.Offset, tokens:boolean, ordered:boolean):flatbuffers.Offset {
+static createRequest(builder:flatbuffers.Builder, id:number, groupOffset:flatbuffers.Offset, consistency:Consistency, minOffset:flatbuffers.Offset, tokens:boolean, ordered:boolean, maxAgeMs:number):flatbuffers.Offset {
   Request.startRequest(builder);
   Request.addId(builder, id);
   Request.addGroup(builder, groupOffset);
@@ -140,6 +149,7 @@ static createRequest(builder:flatbuffers.Builder, id:number, groupOffset:flatbuf
   Request.addMin(builder, minOffset);
   Request.addTokens(builder, tokens);
   Request.addOrdered(builder, ordered);
+  Request.addMaxAgeMs(builder, maxAgeMs);
   return Request.endRequest(builder);
 }
 }

@@ -1,97 +1,9 @@
-import type { CoreHandle } from '../../../../core/protocol/handle.ts'
 import { encodeHashKey } from '../../../execution/groups.ts'
 import { LAGGING, type NotReady } from '../../base/not-ready.ts'
 import type { Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
-import type { OwnedRead } from './read-groups.ts'
-
-/** The minimum interval between freshness checks while idle, and while stale reads are being served. */
-const IDLE_MS = 900
-const ASKED_MS = 100
-
-/**
- * A quorum read of all keys. When it finishes, every write acknowledged before it started has executed here.
- *
- * This is a class so that all instances share one shape. An object literal with a getter has a new shape each time,
- * which made V8 deoptimize the whole turn, since that calls {@link finished}.
- */
-export class ReadOfAll implements OwnedRead {
-  readonly lo = 0
-  readonly hi = 0
-  readonly namespace = null
-  readonly everything = true
-  wanted = true
-  readonly #ended: () => void
-
-  constructor(ended: () => void) {
-    this.#ended = ended
-  }
-
-  finished(): void {
-    if (!this.wanted) return
-    this.wanted = false
-    this.#ended()
-  }
-}
-
-/**
- * Bounds the staleness of this replica. The replica periodically does a quorum read of all keys: when that finishes,
- * its state contains every write acknowledged anywhere before the read started. A check costs two small messages per
- * peer.
- */
-export class Freshness implements TurnPart {
-  readonly #core: Pick<CoreHandle, 'bootstrapped' | 'lastHeartbeatMs' | 'read'>
-  /** When the last completed check started, in ms of the local clock; null before the first one. */
-  #freshMs: number | null = null
-  #begunMs = Number.NEGATIVE_INFINITY
-  #running: ReadOfAll | null = null
-  #asked = false
-
-  constructor(core: Pick<CoreHandle, 'bootstrapped' | 'lastHeartbeatMs' | 'read'>) {
-    this.#core = core
-  }
-
-  /**
-   * The state contains every write that any replica acknowledged more than this many ms ago; null before the first
-   * check. Time during which the whole machine is suspended is not counted.
-   */
-  ageMs(nowMs: number): number | null {
-    this.#asked = true
-    return this.#freshMs === null ? null : nowMs - this.#freshMs
-  }
-
-  /** The time from which {@link ageMs} counts. Either call makes the checks frequent. */
-  freshMs(): number | null {
-    this.#asked = true
-    return this.#freshMs
-  }
-
-  /** Unless the age is being requested, a check waits for a round of heartbeats, and shares its frames. */
-  get dueMs(): number | undefined {
-    return this.#asked ? this.#begunMs + ASKED_MS : undefined
-  }
-
-  turn(nowMs: number): void {
-    const fromMs = this.#begunMs + (this.#asked ? ASKED_MS : IDLE_MS)
-    if (this.#running !== null || (this.#asked ? nowMs : this.#core.lastHeartbeatMs) < fromMs) return
-    if (!this.#core.bootstrapped) return
-    this.#begunMs = nowMs
-    this.#asked = false
-    const check = new ReadOfAll(() => {
-      this.#running = null
-      this.#freshMs = nowMs
-    })
-    this.#running = check
-    this.#core.read([check])
-  }
-
-  /** Cancels the running check, because earlier responses of peers are no longer valid. */
-  abandon(): void {
-    if (this.#running !== null) this.#running.wanted = false
-    this.#running = null
-  }
-}
+import { ReadOfAll } from './freshness.ts'
 
 /** Each row waits this much longer than the previous one before it proposes a hash key, to avoid conflicts. */
 const HASH_KEY_STAGGER_MS = 100

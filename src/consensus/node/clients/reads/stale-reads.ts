@@ -17,9 +17,12 @@ const REENTERED = 'invalid stale read: must not be called by a state machine or 
 type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'mayLag'>
 
 export interface StaleReadsOptions
-  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'notReady'>, Pick<ReadsOptions, 'seesDue' | 'toLog'> {
+  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'notReady'>,
+    Pick<ReadsOptions, 'seesDue' | 'toLog'> {
   /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
   readonly budget: Budget
+  /** How far the agreed time of this replica may be behind, in ms. */
+  readonly lagMs: () => number
 }
 
 /**
@@ -121,7 +124,7 @@ export class StaleReads implements TurnPart {
     const notReady = reader.count === 0 ? this.#options.notReady() : null
     if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady.text)
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)
-    return this.#applied.apply(read, null)
+    return this.#applied.apply(read, null, undefined, read.mayLag ? 0 : this.#options.lagMs())
   }
 
   /** Stamps the command. Throws an `EpaxosError` if it is not valid as a stale read. */

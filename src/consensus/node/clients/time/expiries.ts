@@ -186,6 +186,11 @@ export class Expiries extends DueRounds<Uint8Array> {
     return this.#due(group, this.#withExpired(timeMs === null ? assumedMs : timeMs + lagMs)) !== null
   }
 
+  /** Like {@link mayBeDue}, for all keys. */
+  mayAnyBeDue(lagMs: number): boolean {
+    return this.#expiries.nextMs <= (this.stampTime() ?? Number.MAX_SAFE_INTEGER) + lagMs
+  }
+
   #due(group: Uint8Array, passedMs: number): Uint8Array | null {
     const expiries = this.#expiries
     if (expiries.nextMs > passedMs) return null

@@ -13,6 +13,7 @@ import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT, putType } from '../../
 import type { Room } from '../../../flow/memory-budget.ts'
 import type { GroupResponse, Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { Freshness } from '../reads/freshness.ts'
 import { ChangeLog, copyChanges, type Span } from './change-log.ts'
 import { PrefixIndex } from './prefix-index.ts'
 
@@ -24,6 +25,11 @@ const MAX_WATCHES = 10_000
 
 /** After this time a request gets a response even without changes, so that the client knows that the watch is alive. */
 const PROGRESS_MS = 5000
+
+/** A request with a bound gets a response after this share of it, within two limits. Its age includes two waits. */
+const WAIT_SHARE = 1 / 16
+const MIN_WAIT_MS = 20
+const MAX_WAIT_MS = 1000
 
 /** A response ends after the instance or key that makes it longer than this. */
 const RESPONSE_BYTES = 256 << 10
@@ -61,7 +67,10 @@ export interface WatchRequest {
   readonly prefix: Uint8Array
   readonly token: string
   readonly respond: Respond
-  readonly sinceMs: number
+  /** The time from which {@link PROGRESS_MS} counts. */
+  sinceMs: number
+  /** See `WatchOptions.maxAgeMs`. */
+  readonly maxAgeMs: number | undefined
   /** It is null until the token was looked up in the log, and out of date while the request is asleep. */
   cursor: Cursor | null
   /** Whether its response was too large for what was left of the memory budget. */
@@ -71,6 +80,7 @@ export interface WatchRequest {
 export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm' | 'memoryBudget'> {
   readonly core: Pick<CoreStatus, 'executed'>
   readonly executor: Pick<Executor, 'unfinished'>
+  readonly freshness: Pick<Freshness, 'ageMs' | 'want'>
   readonly random: () => number
   readonly epoch: number
   readonly clusterId: () => string
@@ -140,7 +150,7 @@ export class Watches implements TurnPart {
   }
 
   /** Accepts a watch request; `respond` is called exactly once. Throws an `EpaxosError` if the request is refused. */
-  submit(group: Uint8Array, respond: Respond): void {
+  submit(group: Uint8Array, respond: Respond, maxAgeMs?: number): void {
     const { clock, arm } = this.#options
     const { prefix, token } = decodeWatch(group)
     const [position = ''] = token.split(LONG_KEY_MARK, 1)
@@ -152,11 +162,25 @@ export class Watches implements TurnPart {
     this.keep()
     const nowMs = clock.now()
     this.#lastAskedMs = nowMs
-    const waiting = { prefix, token, respond, sinceMs: nowMs, cursor: null, lacksRoom: false }
-    this.#waiting.add(waiting)
-    this.#awake.add(waiting)
+    const waiting = { prefix, token, respond, sinceMs: nowMs, maxAgeMs, cursor: null, lacksRoom: false }
+    this.#add(waiting)
     this.dueMs = nowMs
     arm()
+  }
+
+  #add(waiting: WatchRequest): void {
+    this.#waiting.add(waiting)
+    this.#awake.add(waiting)
+    const { maxAgeMs } = waiting
+    if (maxAgeMs === undefined) return
+    const { freshness, clock } = this.#options
+    freshness.want((1 - 2 * WAIT_SHARE) * maxAgeMs)
+    clock.after(Math.min(Math.max(WAIT_SHARE * maxAgeMs, MIN_WAIT_MS), MAX_WAIT_MS), () => {
+      if (!this.#waiting.has(waiting)) return
+      waiting.sinceMs -= PROGRESS_MS
+      this.#wake(waiting)
+      this.#reschedule()
+    })
   }
 
   /**
@@ -186,8 +210,7 @@ export class Watches implements TurnPart {
   takeOver(requests: readonly WatchRequest[]): void {
     for (const waiting of requests) {
       this.keep()
-      this.#waiting.add(waiting)
-      this.#awake.add(waiting)
+      this.#add(waiting)
     }
     this.#reschedule()
   }
@@ -421,7 +444,7 @@ export class Watches implements TurnPart {
       waiting.cursor = cursor
       return null
     }
-    return this.#response(waiting.cursor)
+    return this.#response(waiting.cursor, log)
   }
 
   /** Reads the log from a cursor, and returns the new cursor. At the end of the log, that is in the current epoch. */
@@ -494,7 +517,7 @@ export class Watches implements TurnPart {
     out.bytes(value)
   }
 
-  #response(cursor: Cursor): GroupResponse {
+  #response(cursor: Cursor, log: ChangeLog): GroupResponse {
     const token = encodeWatchToken({ epoch: cursor.span.epoch, clusterId: this.#options.clusterId() }, cursor)
     const results = this.#results
     results.beginGroup()
@@ -504,7 +527,8 @@ export class Watches implements TurnPart {
     result.bytes(this.#out.take())
     results.end(Status.applied)
     results.endGroup()
-    return { outcome: 'done', results: results.take() }
+    const isComplete = cursor.position === log.end && cursor.after === null
+    return { outcome: 'done', results: results.take(), ageMs: isComplete ? this.#options.freshness.ageMs : null }
   }
 }
 

@@ -34,6 +34,7 @@ class Peer {
     }
     this.watches = new Watches({
       core: this,
+      freshness: { ageMs: null, want() {} },
       executor: { unfinished: null },
       machine: this.#store,
       clock: { ...realClock, now },

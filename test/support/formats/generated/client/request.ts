@@ -75,8 +75,13 @@ ordered():boolean {
   return offset ? !!this.bb!.readInt8(this.bb_pos + offset) : false;
 }
 
+maxAgeMs():number {
+  const offset = this.bb!.__offset(this.bb_pos, 16);
+  return offset ? this.bb!.readUint32(this.bb_pos + offset) : 0;
+}
+
 static startRequest(builder:flatbuffers.Builder) {
-  builder.startObject(6);
+  builder.startObject(7);
 }
 
 static addId(builder:flatbuffers.Builder, id:number) {
@@ -127,13 +132,17 @@ static addOrdered(builder:flatbuffers.Builder, ordered:boolean) {
   builder.addFieldInt8(5, +ordered, +false);
 }
 
+static addMaxAgeMs(builder:flatbuffers.Builder, maxAgeMs:number) {
+  builder.addFieldInt32(6, maxAgeMs, 0);
+}
+
 static endRequest(builder:flatbuffers.Builder):flatbuffers.Offset {
   const offset = builder.endObject();
   builder.requiredField(offset, 6) // group
   return offset;
 }
 
-static createRequest(builder:flatbuffers.Builder, id:number, groupOffset:flatbuffers.Offset, consistency:Consistency, minOffset:flatbuffers.Offset, tokens:boolean, ordered:boolean):flatbuffers.Offset {
+static createRequest(builder:flatbuffers.Builder, id:number, groupOffset:flatbuffers.Offset, consistency:Consistency, minOffset:flatbuffers.Offset, tokens:boolean, ordered:boolean, maxAgeMs:number):flatbuffers.Offset {
   Request.startRequest(builder);
   Request.addId(builder, id);
   Request.addGroup(builder, groupOffset);
@@ -141,6 +150,7 @@ static createRequest(builder:flatbuffers.Builder, id:number, groupOffset:flatbuf
   Request.addMin(builder, minOffset);
   Request.addTokens(builder, tokens);
   Request.addOrdered(builder, ordered);
+  Request.addMaxAgeMs(builder, maxAgeMs);
   return Request.endRequest(builder);
 }
 
@@ -151,7 +161,8 @@ unpack(): RequestT {
     this.consistency(),
     this.bb!.createScalarList<number>(this.min.bind(this), this.minLength()),
     this.tokens(),
-    this.ordered()
+    this.ordered(),
+    this.maxAgeMs()
   );
 }
 
@@ -163,6 +174,7 @@ unpackTo(_o: RequestT): void {
   _o.min = this.bb!.createScalarList<number>(this.min.bind(this), this.minLength());
   _o.tokens = this.tokens();
   _o.ordered = this.ordered();
+  _o.maxAgeMs = this.maxAgeMs();
 }
 }
 
@@ -173,7 +185,8 @@ constructor(
   public consistency: Consistency = Consistency.Log,
   public min: (number)[] = [],
   public tokens: boolean = false,
-  public ordered: boolean = false
+  public ordered: boolean = false,
+  public maxAgeMs: number = 0
 ){}
 
 
@@ -187,7 +200,8 @@ pack(builder:flatbuffers.Builder): flatbuffers.Offset {
     this.consistency,
     min,
     this.tokens,
-    this.ordered
+    this.ordered,
+    this.maxAgeMs
   );
 }
 }

@@ -49,10 +49,10 @@ function beforeFinished(read: OwnedRead, action: () => void): void {
 /** See `Driver.onConfirmed`. It observes what is applied, so it does not rely on the check that it is to judge. */
 function onConfirmed(confirmed: (reads: readonly OwnedRead[]) => void): () => void {
   const { apply } = AppliedReads.prototype
-  AppliedReads.prototype.apply = function (group, finished, count) {
+  AppliedReads.prototype.apply = function (group, ...rest) {
     const { reads = [], isMultiKey } = group as Partial<ReadGroup>
     if (isMultiKey) confirmed(reads)
-    return apply.call(this, group, finished, count)
+    return apply.call(this, group, ...rest)
   }
   return () => Object.assign(AppliedReads.prototype, { apply })
 }

@@ -1,0 +1,153 @@
+import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
+import type { Vector } from '../../../core/engine/engine.ts'
+import { FootprintBuilder } from '../../../core/engine/footprint.ts'
+import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
+import type { StateMachine } from '../../execution/machine.ts'
+import { prepareGroup } from '../../execution/prepare-group.ts'
+import {
+  MAX_LOCAL_AGE_MS,
+  type NamedMode,
+  notReadyRefusal,
+  type Requester,
+  type Respond,
+  refusalBy,
+} from '../base/requests.ts'
+import type { Freshness } from './reads/freshness.ts'
+import { probedLate, type ReadGroup } from './reads/read-groups.ts'
+import { Reads, type ReadsOptions } from './reads/reads.ts'
+import { StaleReads, type StaleReadsOptions } from './reads/stale-reads.ts'
+import type { Expiries } from './time/expiries.ts'
+import type { ListingExpiries } from './time/listing-expiries.ts'
+import type { Proposals } from './writes/proposals.ts'
+
+export interface ReadRoutesOptions extends Omit<ReadsOptions & StaleReadsOptions, 'seesDue' | 'toLog' | 'holds'> {
+  readonly expiries: Pick<Expiries, 'before' | 'mayBeDue' | 'mayAnyBeDue' | 'seesDue'>
+  readonly listings: ListingExpiries
+  readonly proposals: Pick<Proposals, 'submit'>
+  readonly freshness: Pick<Freshness, 'ageMs' | 'ask' | 'want'>
+  /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */
+  readonly upTo: (token: string) => Vector
+  /** On a follower, which has no `core`: sends a group to a member. */
+  readonly forward?: (group: Uint8Array, mode: NamedMode, respond: Respond, requester: Requester) => void
+}
+
+/**
+ * Chooses how a member or a follower serves an admitted group. It takes the first way that the mode allows:
+ *
+ * 1. **Local:** at once from the state (`StaleReads`), or once that has reached a token (`Reads`). A mode that
+ *    bounds the age needs a state within its bound (`Freshness`), and no due key.
+ * 2. **Quorum:** after a probe of the peers (`Reads`). A follower leaves this way and the next to its source.
+ * 3. **Log:** as a write, behind the expiries of its due keys (`Proposals`).
+ *
+ * A read that has waited goes to the log after all if a key has become due, or if it fails the check for several keys.
+ * A view that finds a due key does so as another command (`withRepeats`). A port adds only the order of a connection.
+ */
+export class ReadRoutes {
+  readonly reads: Reads
+  readonly staleReads: StaleReads
+  readonly #options: ReadRoutesOptions
+
+  constructor(options: ReadRoutesOptions) {
+    const { expiries, listings, notReady } = options
+    const parts = { ...options, seesDue: expiries.seesDue.bind(expiries), toLog: this.#toLog.bind(this) }
+    this.#options = options
+    this.reads = new Reads({ ...parts, holds: listings.holds.bind(listings) })
+    // A group with a bound is admitted by a replica that is not ready, too.
+    const toLog = (group: ReadGroup, reason = notReady()) =>
+      reason === null ? this.#toLog(group) : group.respond(notReadyRefusal(reason))
+    this.staleReads = new StaleReads({ ...parts, toLog })
+  }
+
+  /**
+   * Throws an `EpaxosError` if the group is refused at once; otherwise `respond` is called once.
+   *
+   * @param nowMs when the group arrived: its timeout counts from then
+   */
+  submit(group: Uint8Array, mode: NamedMode, respond: Respond, min: string, nowMs: number, requester: Requester): void {
+    const { machine, expiries, proposals, forward, upTo, requestTimeoutMs } = this.#options
+    if (mode === 'min') {
+      if (this.reads.submit(group, nowMs, upTo(min), respond, false, requester)) return
+      assertOnlyReads(group, machine)
+      throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: a command must read 1 to 512 keys')
+    }
+    if (mode === 'stale' || (mode === 'local' && this.#isFresh && !this.#mayBeDue(group)))
+      return this.staleReads.submit(group, respond, requester, mode === 'stale')
+    const { sinceMs = nowMs } = requester
+    const mayProbe = mode !== 'log' && forward === undefined && expiries.before(group) === null
+    if (mayProbe && this.reads.submit(group, sinceMs, null, respond, mode !== 'linearizable', requester)) return
+    if (requester.onlyReads === true) assertOnlyReads(group, machine)
+    if (forward !== undefined) return forward(group, mode, respond, requester)
+    const origin = requester.isRepeat === true ? 'carried' : 'client'
+    proposals.submit(group, nowMs, respond, requester, sinceMs + requestTimeoutMs, origin)
+  }
+
+  /** Like {@link submit}, for a group that {@link startsWithQuery}. */
+  query(group: Uint8Array, mode: NamedMode, respond: Respond, min: string, requester: Requester): void {
+    const { listings, forward, upTo } = this.#options
+    if (mode === 'log')
+      throw new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
+    if (mode === 'min') return this.reads.query(group, upTo(min), respond, requester)
+    if (mode === 'stale' || (mode === 'local' && this.#isFresh))
+      return this.reads.query(group, mode, respond, requester)
+    if (forward === undefined) return this.reads.query(group, 'linearizable', respond, requester)
+    listings.forgetScans()
+    forward(group, 'linearizable', respond, requester)
+  }
+
+  /**
+   * Serves a group with a bound from the local state, which must be readable. Returns false if it cannot: the caller
+   * then admits the group again, as {@link withoutBound} says. Throws like {@link submit}.
+   */
+  submitWithin(group: Uint8Array, maxAgeMs: number, respond: Respond, requester: Requester): boolean {
+    const { machine, freshness, expiries, time, lagMs, notReady, arm } = this.#options
+    freshness.want(maxAgeMs)
+    // A ready replica makes a linearizable read wait for the agreed time.
+    if (!this.#isWithin(maxAgeMs) || (time() === null && notReady() === null)) return false
+    if (startsWithQuery(group, machine)) {
+      if (expiries.mayAnyBeDue(lagMs())) return false
+      this.reads.query(group, 'local', respond, requester)
+      arm()
+    } else if (this.#mayBeDue(group)) return false
+    else this.staleReads.submit(group, respond, requester, false)
+    return true
+  }
+
+  get #isFresh(): boolean {
+    this.#options.freshness.ask()
+    return this.#isWithin(MAX_LOCAL_AGE_MS)
+  }
+
+  #isWithin(maxAgeMs: number): boolean {
+    return (this.#options.freshness.ageMs ?? Number.POSITIVE_INFINITY) <= maxAgeMs
+  }
+
+  #mayBeDue(group: Uint8Array): boolean {
+    return this.#options.expiries.mayBeDue(group, undefined, this.#options.lagMs())
+  }
+
+  /** Proposes a group that has waited to be read outside the log. It keeps its deadline. */
+  #toLog({ bytes, sinceMs, respond, requester }: ReadGroup): void {
+    const { proposals, clock, requestTimeoutMs, arm } = this.#options
+    try {
+      proposals.submit(bytes, clock.now(), probedLate(respond), requester, sinceMs + requestTimeoutMs)
+      arm()
+    } catch (error) {
+      respond(refusalBy(error))
+    }
+  }
+}
+
+function assertOnlyReads(group: Uint8Array, machine: StateMachine): void {
+  if (prepareGroup(Uint8Array.from(group), machine, new FootprintBuilder(), null).writeCommands > 0)
+    throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: send this command with call or propose')
+}
+
+/** The mode and the requester of a group with a bound that the local state cannot serve. It must still not write. */
+export function withoutBound(requester: Requester): readonly [NamedMode, Requester] {
+  return [requester.isOrdered === true ? 'ordered' : 'linearizable', { ...requester, onlyReads: true }]
+}
+
+/** Whether the group starts with a query. If so, it must contain only queries. */
+export function startsWithQuery(group: Uint8Array, { keyspace }: Pick<StateMachine, 'keyspace'>): boolean {
+  return keyspace?.queries.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
+}

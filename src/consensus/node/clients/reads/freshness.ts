@@ -1,0 +1,135 @@
+import type { CoreHandle } from '../../../../core/protocol/handle.ts'
+import { countingSuspensions, WantedAge, withMargin } from '../../../base/staleness.ts'
+import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { OwnedRead } from './read-groups.ts'
+
+/** The minimum interval between checks while idle, while stale reads are being served, and for the tightest bound. */
+const IDLE_MS = 900
+const ASKED_MS = 100
+const MIN_INTERVAL_MS = 20
+
+/** This many checks start in the time that a bound leaves beyond one check. So a slow check does not miss the bound. */
+const CHECKS_PER_SLACK = 4
+
+/** The most checks that run at once for the reads with a bound. Otherwise only one does. */
+const MAX_CHECKS = 32
+
+/**
+ * A quorum read of all keys. When it finishes, every write acknowledged before it started has executed here.
+ *
+ * This is a class so that all instances share one shape. An object literal with a getter has a new shape each time,
+ * which made V8 deoptimize the whole turn, since that calls {@link finished}.
+ */
+export class ReadOfAll implements OwnedRead {
+  readonly lo = 0
+  readonly hi = 0
+  readonly namespace = null
+  readonly everything = true
+  wanted = true
+  readonly #ended: () => void
+
+  constructor(ended: () => void) {
+    this.#ended = ended
+  }
+
+  finished(): void {
+    if (!this.wanted) return
+    this.wanted = false
+    this.#ended()
+  }
+}
+
+interface FreshnessOptions extends Pick<PartOptions, 'clock' | 'arm'> {
+  readonly core: Pick<CoreHandle, 'bootstrapped' | 'lastHeartbeatMs' | 'read'>
+  /** Called after each check while reads have a bound. */
+  readonly confirmed: () => void
+}
+
+/**
+ * Bounds the staleness of this replica. The replica periodically does a quorum read of all keys: when that finishes,
+ * its state contains every write acknowledged anywhere before the read started. A check costs two small messages per
+ * peer.
+ */
+export class Freshness implements TurnPart {
+  /** Unless the age is being requested, a check waits for a round of heartbeats, and shares its frames. */
+  dueMs: number | undefined
+  readonly #options: FreshnessOptions
+  readonly #elapsed: () => number
+  /** When the latest completed check started, on the local clock and on {@link #elapsed}; null before the first one. */
+  #fresh: { readonly localMs: number; readonly elapsedMs: number } | null = null
+  #begunMs = Number.NEGATIVE_INFINITY
+  #nextMs = Number.NEGATIVE_INFINITY
+  /** The duration of the last check. */
+  #tookMs = 0
+  readonly #running = new Set<ReadOfAll>()
+  readonly #wanted = new WantedAge()
+  #asked = false
+
+  constructor(options: FreshnessOptions) {
+    this.#options = options
+    this.#elapsed = countingSuspensions(options.clock)
+  }
+
+  /** See `Requests.ageMs`. */
+  get ageMs(): number | null {
+    return this.#fresh === null ? null : withMargin(this.#elapsed() - this.#fresh.elapsedMs)
+  }
+
+  /** The local time from which {@link ageMs} counts. */
+  get freshMs(): number | null {
+    return this.#fresh?.localMs ?? null
+  }
+
+  /** Makes the next check come soon, because a client or a follower wants to know the age. */
+  ask(): void {
+    if (this.#asked) return
+    this.#asked = true
+    this.#plan(this.#options.clock.now())
+  }
+
+  /** Makes the checks frequent enough for this bound, for a while. */
+  want(maxAgeMs: number): void {
+    const nowMs = this.#options.clock.now()
+    if (!this.#wanted.add(maxAgeMs, nowMs)) return
+    this.#plan(nowMs)
+    this.#options.arm()
+  }
+
+  /** Sets the time of the next check. Returns whether reads have a bound. */
+  #plan(nowMs: number): boolean {
+    const maxAgeMs = this.#wanted.at(nowMs)
+    const isWanted = maxAgeMs < Number.POSITIVE_INFINITY
+    const neededMs = isWanted ? (maxAgeMs - withMargin(this.#tookMs)) / CHECKS_PER_SLACK : IDLE_MS
+    const intervalMs = Math.min(Math.max(neededMs, MIN_INTERVAL_MS), this.#asked ? ASKED_MS : IDLE_MS)
+    const mayStart = this.#running.size < (isWanted ? MAX_CHECKS : 1)
+    this.#nextMs = mayStart ? this.#begunMs + intervalMs : Number.POSITIVE_INFINITY
+    this.dueMs = this.#asked || isWanted ? this.#nextMs : undefined
+    return isWanted
+  }
+
+  turn(nowMs: number): void {
+    if (nowMs < this.#nextMs) return
+    const { core, clock, confirmed } = this.#options
+    if (!core.bootstrapped || (this.dueMs === undefined && core.lastHeartbeatMs < this.#nextMs)) return
+    const begun = { localMs: nowMs, elapsedMs: this.#elapsed() }
+    const check: ReadOfAll = new ReadOfAll(() => {
+      const endedMs = clock.now()
+      this.#running.delete(check)
+      this.#tookMs = endedMs - nowMs
+      if (this.#fresh === null || this.#fresh.localMs < nowMs) this.#fresh = begun
+      if (this.#plan(endedMs)) confirmed()
+    })
+    this.#begunMs = nowMs
+    this.#asked = false
+    this.#running.add(check)
+    this.#plan(nowMs)
+    core.read([check])
+  }
+
+  /** Cancels the running checks, because earlier responses of peers are no longer valid. */
+  abandon(): void {
+    for (const check of this.#running) check.wanted = false
+    this.#running.clear()
+    this.#plan(this.#options.clock.now())
+  }
+}
