@@ -69,7 +69,7 @@ function withoutHidden(all: readonly Declaration[]): Declaration[] {
   )
   return all.filter((one) => {
     const isHidden =
-      /^(\w+ )*(private |protected |#)/.test(one.getText()) || /^Internal\b|@internal/.test(commentOf(one))
+      /^(\w+ )*(private |protected |\*?#)/.test(one.getText()) || /^Internal\b|@internal/.test(commentOf(one))
     return !isHidden && !(isOverloaded && one.body !== undefined)
   })
 }
