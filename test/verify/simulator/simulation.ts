@@ -45,6 +45,30 @@ const SETTLE_MS = 60_000
 /**
  * One run of a whole cluster: a safety phase with faults, then everything must come to rest.
  *
+ * Each run checks the following:
+ * - The protocol. The invariants of protocol.md §5 hold after every turn, and each epoch is a run of the proof's model
+ *   of execution.
+ * - Epochs. An epoch has one list of members, all close it with the same state, and no replica returns to an earlier
+ *   one. A removed replica exits only when a quorum of a later epoch has a checkpoint. After an upgrade, no member can
+ *   roll back, or at most f after a forced one.
+ * - Identity. No member accepts messages from a copy of a directory, or from another cluster.
+ * - State. No comparison between replicas finds a difference, however briefly. All charge a write alike, and none uses
+ *   a state that it has released.
+ * - Clients. Each request is applied once, or never if it was refused. Histories are linearizable, transactions and
+ *   scripts are atomic, and the writes of one client take effect in order. No lock has two holders, and no job two
+ *   workers. A popped job is lost only with its replica or its connection, or if its replica never had the result.
+ * - Time. A write lacks the agreed time only while clocks, links or members are faulty.
+ * - Liveness. A majority responds, however large the state is that one of them lacks. At rest, blocked clients wake,
+ *   subscribers have their messages, and flow control has released everything.
+ *
+ * Some seeds also run a separate check:
+ * - Cost. The check fails if a pipeline takes more round trips or journal bytes than its design needs.
+ * - A degraded member. The check fails if a slow member or a bad link keeps delaying a contended key.
+ * - Large values. The check fails if they delay small requests on slow links, or are sent needlessly.
+ * - Failover. The check fails if an abandoned write overwrites a later one, or a replica disconnects its clients
+ *   without an outage.
+ * - Volumes. The check fails if a member with a small volume or a slow link stops the others, or never catches up.
+ *
  * Other tests cover what a run does not reach:
  * - Its states are too small for a keyspace to compact its records (test/store/keyspace/compaction.slow.test.ts).
  * - Virtual time has no idle time, so heavy clients are never held back for a lag (test/system/flood).

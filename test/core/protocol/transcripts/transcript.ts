@@ -22,6 +22,10 @@ import type { Story } from '../story.ts'
  * A message shows its instance, and each field that is not null and does not have its usual value. A batch is named
  * after its instance. Heartbeats and timers appear only if they have an effect. A replica sends nothing to itself,
  * so its own response in a quorum has no line.
+ *
+ * `0.1` is slot 1 of replica 0, and `[1,0,0]` covers row 0 up to that slot: an instance depends on the covered
+ * instances that interfere with it. Long runs and loops record a labelled sample. Peers notice a crash at once, and a
+ * restarted replica executes its journal again, on an empty state.
  */
 export class Transcript {
   readonly #lines: string[]
