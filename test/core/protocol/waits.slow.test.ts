@@ -107,6 +107,8 @@ for (const ring of RINGS) {
     })
   }
 
+  // Release 0.3.0 counted a pre-accept that was not ok as a vote. No argument for safety uses that rule, but such votes
+  // can form a cycle. It takes three coordinators that are down: with two, each row's slots would rise around it.
   test(`${title}, with the votes of 0.3.0, waits until one of its coordinators returns`, () => {
     const story = new Story(ring.replicas, wasmEngine)
     const names = abandonRing(story, ring, (id, earlier) => {
