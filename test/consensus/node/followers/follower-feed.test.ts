@@ -32,7 +32,7 @@ function setUp() {
     options: { identity: { cluster: 'local', members }, machine: {} },
     core: { executed: { runs: { prefix: [0], runs: [] } } },
     checkpointer: { take },
-    freshness: { freshMs: () => null },
+    freshness: { freshMs: null, ask() {} },
     time: { now: () => null },
     arm() {},
   }
