@@ -50,6 +50,7 @@ export class SpaceWatch implements TurnPart {
   #isChecking = false
   /** The bytes written at the time of the last check. */
   #writtenBytes = 0
+  #checkedMs = 0
   #everyMs = CHECK_MS
   /** Null before the first check and after {@link stop}. */
   #stop: (() => void) | null = null
@@ -65,8 +66,11 @@ export class SpaceWatch implements TurnPart {
   }
 
   /** Shortens the interval as soon as enough has been written since the last check. */
-  poll(): void {
-    if (this.#stop !== null && this.#everyMs > this.#pauseMs) this.#adjust()
+  poll(nowMs: number): void {
+    if (this.#stop === null || this.#everyMs <= this.#pauseMs) return
+    this.#adjust()
+    // The new interval starts now, so it could end later than the old one.
+    if (nowMs >= this.#checkedMs + this.#everyMs) this.#beginCheck()
   }
 
   get #pauseMs(): number {
@@ -84,17 +88,19 @@ export class SpaceWatch implements TurnPart {
   #checkEvery(ms: number): void {
     this.#stop?.()
     this.#everyMs = ms
-    this.#stop = this.#options.clock.every(ms, () => {
-      // A disk that hangs must not occupy all threads of the pool.
-      if (this.#isChecking) return
-      this.#isChecking = true
-      this.#check()
-        .catch((error) => this.#options.failed(error as Error))
-        .finally(() => {
-          this.#isChecking = false
-          if (this.#stop !== null) this.#adjust()
-        })
-    })
+    this.#stop = this.#options.clock.every(ms, () => this.#beginCheck())
+  }
+
+  #beginCheck(): void {
+    // A disk that hangs must not occupy all threads of the pool.
+    if (this.#isChecking) return
+    this.#isChecking = true
+    this.#check()
+      .catch((error) => this.#options.failed(error as Error))
+      .finally(() => {
+        this.#isChecking = false
+        if (this.#stop !== null) this.#adjust()
+      })
   }
 
   stop(): void {
@@ -112,9 +118,10 @@ export class SpaceWatch implements TurnPart {
   }
 
   async #check(): Promise<void> {
-    const { space, logger, journal, checkFiles, changed } = this.#options
+    const { space, clock, logger, journal, checkFiles, changed } = this.#options
     checkFiles()
     this.#writtenBytes = journal.bytes
+    this.#checkedMs = clock.now()
     const free = await space.free()
     this.#freeBytes = free
     const nearlyFull = free < space.nearlyFullBytes
