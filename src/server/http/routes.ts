@@ -173,8 +173,9 @@ export class Routes {
       if (method === 'put') return putValue(target.key, call)
       return method === 'delete' ? deleteValue(target.key, call) : getValue(target.key, call)
     }
-    const hasCondition = method === 'post' && (head.header('if-match') !== '' || head.header('if-none-match') !== '')
-    if (hasCondition) throw malformed('If-Match and If-None-Match are only valid for PUT and DELETE of /kv/KEY')
+    const isChange = method === 'post' || target.name === 'timer'
+    if (isChange && (head.header('if-match') !== '' || head.header('if-none-match') !== ''))
+      throw malformed('If-Match and If-None-Match are only valid for PUT and DELETE of /kv/KEY')
     if (target.name === 'collection') return callCollection(target, call)
     if (target.name === 'browse') return browseKey(target.key, call)
     if (target.name === 'keys') return listKeys(call)

@@ -71,6 +71,8 @@ test('an operator finds failed timers with their errors and stacks, and retries 
       ['/timers?failed=yes', 'GET', 400],
     ] as const
     for (const [path, method, status] of requests) assert.is(await statusOf(path, method), status, `${method} ${path}`)
+    const conditional = { method: 'DELETE', headers: { 'If-Match': '"1"' } }
+    assert.is((await fetch(`${replicas.url(1)}/timers/later`, conditional)).status, 400)
     const codeOf = async (...args: string[]) => (await run('timers', ...args)).code
     assert.is(await codeOf('job/', '--delete', 'job/1'), 2)
     assert.equal([await codeOf('--delete', 'job/1'), await codeOf('--delete', 'job/1')], [0, 1])
