@@ -24,7 +24,7 @@ export function atLaterDate(run: () => void): void {
   laterHrtime.bigint = () => hrtime.bigint() + BigInt(LATER_MS) * 1_000_000n
   patch(process, 'hrtime', laterHrtime)
   patch(process, 'uptime', () => uptime() + LATER_S)
-  // Node 24 has no `Temporal`.
+  // Node can be built without `Temporal`.
   const Now: object = Reflect.get(globalThis, 'Temporal')?.Now ?? {}
   for (const [name, { value: read }] of Object.entries(Object.getOwnPropertyDescriptors(Now)))
     if (name !== 'timeZoneId') patch(Now, name, (zone?: unknown) => read(zone).add({ milliseconds: LATER_MS }))
