@@ -239,6 +239,19 @@ test('one that is due at once is overdue only by its wait, and a skip passes it 
   assert.is(Math.round((JSON.parse((await replica.get('k')) as string)[0][1] - startMs) / 1000), 3000)
 })
 
+test('a job that continues at once is not overdue, but several that lack room are', async () => {
+  const step = { keys: () => ['{j}'], update: (tx: Tx) => tx.schedule('{j}', 1, 'step') }
+  await using looping = await testCluster({ machine: jsonMachine({ step }) })
+  await looping.replica(0).call('step')
+  await looping.advance(500)
+  for (const one of looping.replicas) assert.ok(one.metrics().timersOverdueMs < 100, `replica ${one.id} of the job`)
+  await using full = await testCluster({ machine, memoryLimitBytes: 1 << 18 })
+  await full.replica(0).put('fill', 'x'.repeat(200_000))
+  for (const key of 'abcdef') await full.replica(0).call(...timer(key, 1, 'grow', key, 100_000))
+  await full.advance(2000)
+  for (const one of full.replicas) assert.ok(one.metrics().timersOverdueMs > 1900, `full replica ${one.id}`)
+})
+
 test('none runs while the cluster is read-only', async () => {
   await using cluster = await testCluster({ machine })
   await cluster.replica(0).call('repeat', 2)

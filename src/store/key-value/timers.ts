@@ -36,6 +36,10 @@ export class StoreTimers implements MachineTimers {
     return this.#timers.size - this.pending
   }
 
+  get firedAtOnce(): number {
+    return this.#calls.observer.firedAtOnce
+  }
+
   *due(...[timeMs, cluster, isWanted]: Parameters<MachineTimers['due']>): Iterable<DueTimer | null> {
     const check = this.#checkOf(cluster)
     for (const open = [0]; ;) {

@@ -67,9 +67,8 @@ export class Timers extends DueRounds<DueTimer> {
   /** Whether the round that is being built has room for a timer without priority, and whether the last one has it. */
   #hasRoom = true
   #hasPriority = true
-  /** The earliest timer, and the agreed time since which it has been that. Only one that is due at once needs it. */
-  #earliest: { readonly id: number; readonly sinceMs: number } | null = null
-  #isFirst = false
+  /** While timers are due at once: `MachineTimers.firedAtOnce`, and the agreed time since which it has that value. */
+  #atOnce: { readonly fired: number; readonly sinceMs: number } | null = null
   /** The marks for the next round. */
   #failures: Attempt[] = []
   /** The ids of the timers that have lacked room, and are left out until {@link #retryMs}. */
@@ -92,10 +91,10 @@ export class Timers extends DueRounds<DueTimer> {
     return this.#timers?.nextMs ?? Number.POSITIVE_INFINITY
   }
 
-  /** How late the earliest timer is, in ms. One that is due at once has no time, so its wait here counts. */
+  /** How late the earliest timer is, in ms. Those that are due at once are late while none of them fires. */
   get overdueMs(): number {
     const passedMs = Math.max(this.#options.time.passed(), 0)
-    return Math.max(Math.floor(passedMs - (this.nextMs > 1 ? this.nextMs : (this.#earliest?.sinceMs ?? passedMs))), 0)
+    return Math.max(Math.floor(passedMs - (this.nextMs > 1 ? this.nextMs : (this.#atOnce?.sinceMs ?? passedMs))), 0)
   }
 
   get warnings(): string[] {
@@ -107,7 +106,7 @@ export class Timers extends DueRounds<DueTimer> {
   }
 
   protected override idle(): void {
-    if (this.nextMs > 1) this.#earliest = null
+    if (this.nextMs > 1) this.#atOnce = null
     this.#backoffMs = MIN_BACKOFF_MS
     this.#size = MIN_SIZE
   }
@@ -116,13 +115,14 @@ export class Timers extends DueRounds<DueTimer> {
     const { clock, identity } = this.#options
     if (clock.now() >= this.#retryMs) this.#postponed.clear()
     this.#found.clear()
-    this.#isFirst = true
-    return (this.#timers as MachineTimers).due(() => this.passedMs, identity.cluster, this.#isWanted)
+    const timers = this.#timers as MachineTimers
+    if (timers.nextMs > 1) this.#atOnce = null
+    else if (this.#atOnce?.fired !== timers.firedAtOnce)
+      this.#atOnce = { fired: timers.firedAtOnce, sinceMs: this.passedMs }
+    return timers.due(() => this.passedMs, identity.cluster, this.#isWanted)
   }
 
   readonly #isWanted = (hash: number, atMs: number, id: number): boolean => {
-    if (this.#isFirst && this.#earliest?.id !== id) this.#earliest = { id, sinceMs: this.passedMs }
-    this.#isFirst = false
     if (!this.isMine(hash, atMs) || this.#postponed.has(id)) return false
     const count = this.#found.get(hash) ?? 0
     this.#hasPriority = count < TAG_QUOTA
