@@ -4,6 +4,8 @@ import type { Shares } from '../../../core/protocol/messages.ts'
 /** The shares of a replica whose memory and disk are not limited. */
 export const NO_SHARES: Shares = { peerBytes: 0, sessionBytes: 0, journalMib: 0 }
 
+/** A loss makes a Redis port send several notices at once. If those did not fit, the loss would repeat for ever. */
+const MIN_RETAINED_NOTICE_BYTES = 4 << 10
 const MAX_RETAINED_NOTICE_BYTES = 32 << 20
 
 /**
@@ -47,7 +49,7 @@ export class ClusterShares implements Shares {
 
   /** The memory for notices that a peer may lack. What they take is deducted from {@link batchBytes}. */
   get noticeBytes(): number {
-    return Math.min(this.batchBytes / 2, MAX_RETAINED_NOTICE_BYTES)
+    return Math.min(Math.max(this.batchBytes / 2, MIN_RETAINED_NOTICE_BYTES), MAX_RETAINED_NOTICE_BYTES)
   }
 
   /** The memory for the send queue of one link, in a cluster with this many members. */

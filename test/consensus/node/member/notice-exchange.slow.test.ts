@@ -54,6 +54,13 @@ test('a notice crosses each link once without faults, also after a relay was nee
   for (const id of world.ids) assert.is(world.exchange(id).bytes, 0)
 })
 
+test('the few notices of one turn arrive, however small the share of memory is', () => {
+  const world = new NoticeWorld(new Random(1), 2, 2000)
+  for (const id of [0, 0, 0, 1, 1]) world.broadcast(id)
+  world.finish()
+  assert.equal([world.delivered, world.losses], [5, 0])
+})
+
 test('a trailing notice arrives after a short isolation of its sender, and is reported after a long one', () => {
   for (const isLong of [false, true]) {
     const world = new NoticeWorld(new Random(1), 3)
