@@ -46,7 +46,7 @@ export interface SocketOptions {
   readonly maxMessageBytes: number
   /** A socket that has more unsent bytes than this is closed. */
   readonly maxUnsentBytes: number
-  /** A socket without a byte for this long is closed. uWebSockets requires 8 s or more. */
+  /** A socket without a byte for this long is closed, up to 4 s later. uWebSockets.js requires 4 s or more. */
   readonly silentMs: number
   /** Whether a silent socket is pinged first. */
   readonly pings: boolean

@@ -45,7 +45,7 @@ const MAX_RESPONSE_BACKPRESSURE_BYTES = 64 << 10
  */
 const BUSY_LINK_BYTES = 8192
 
-/** A connection without a byte for this long is closed; by uWebSockets.js, up to 4 s earlier. */
+/** A connection without a byte for this long is closed; the dialler sends one at least every 2 s. */
 const SILENT_LINK_MS = 8000
 
 export interface ListenerOptions {

@@ -23,6 +23,9 @@ const EXCLUSIVE = 1
  */
 export const MAX_AWAITING_REQUEST = 1024
 
+/** The library counts its timeouts in ticks of this length, so they fire up to one tick early. */
+const TICK_MS = 4000
+
 /** The pause before the next try to take over the port. */
 const TAKE_OVER_MS = 100
 
@@ -144,7 +147,7 @@ export class UwsServer implements LinkServer {
       maxPayloadLength: options.maxMessageBytes,
       maxBackpressure: options.maxUnsentBytes,
       closeOnBackpressureLimit: true,
-      idleTimeout: options.silentMs / 1000,
+      idleTimeout: (options.silentMs + TICK_MS) / 1000,
       sendPingsAutomatically: options.pings,
       upgrade: (response, request, context) => this.#onUpgrade(response, request, context),
       open: (socket) => this.#onOpen(socket),

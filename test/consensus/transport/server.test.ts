@@ -50,4 +50,13 @@ test('where the binary loads, uws is the first choice', async () => {
   assert.is((await chooseServer('node')).kind, 'node')
 })
 
+test('uws, whose timeout fires up to 4 s early, gets 4 s more', async () => {
+  const timeouts: number[] = []
+  const ws = (_: string, { idleTimeout }: { idleTimeout: number }) => timeouts.push(idleTimeout)
+  const { open } = await chooseServer('uws', async () => ({ App: () => ({ ws, filter() {}, any() {}, close() {} }) }))
+  const limits = { maxMessageBytes: 1, maxUnsentBytes: 1, maxUnauthenticated: 1, requestMs: 1, silentMs: 8000 }
+  open({ ...limits, path: '/', pings: false, tls: null }, { opened: assert.unreachable as never, dropped() {} }).close()
+  assert.equal(timeouts, [12])
+})
+
 test.run()
