@@ -149,6 +149,11 @@ async function linked(time: SimulatedTime, seen: Observer): Promise<void> {
   }
 }
 
+/** Waits until the bulk connection's handshake has no timeout left. After a random pause, delays are inexact. */
+function bulkWelcomed(time: SimulatedTime): Promise<void> {
+  return until(() => time.waiting.every((delayMs) => Math.round(delayMs) <= PING_INTERVAL_MS), 'the bulk connection')
+}
+
 /** Waits until a frame has crossed the bulk connection. */
 async function bulkOpened(transport: WebSocketTransport): Promise<void> {
   transport.sendBulk(1, Uint8Array.of(1))
@@ -489,8 +494,7 @@ test('a link whose frames have ceased is still pinged, and its bulk connection s
     async ({ impostor, seen, transport }) => {
       const one = impostor(welcoming)
       await linked(time, seen)
-      // The timeout of the bulk connection's handshake is cancelled by its welcome.
-      await until(() => time.waiting.every((delayMs) => delayMs <= PING_INTERVAL_MS), 'the bulk connection')
+      await bulkWelcomed(time)
       assert.ok(transport.send(1, new Uint8Array(4)))
       await Promise.all([
         once(one.links[0] as WebSocket, 'ping'),
@@ -516,7 +520,7 @@ for (const [format, expected] of [
       async ({ impostor, seen, transport }) => {
         const one = impostor(responding((link, nonces) => link.send(welcomeText(claim, 0, nonces, secret))))
         await linked(time, seen)
-        await until(() => time.waiting.every((delayMs) => delayMs <= PING_INTERVAL_MS), 'the bulk connection')
+        await bulkWelcomed(time)
         const bulk = one.bulk[0] as WebSocket
         let pongs = 0
         bulk.on('pong', () => pongs++)
