@@ -14,7 +14,7 @@ import { parseAddress } from '../../transport/links.ts'
 import type { Claim, Transport } from '../../transport/transport.ts'
 import { isAnyHost } from '../base/addresses.ts'
 import type { ChangeRequest } from '../base/requests.ts'
-import type { MemoryLimit } from '../clients/writes/groups/memory-limit.ts'
+import type { MemoryLimit } from '../limits/memory-limit.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
 

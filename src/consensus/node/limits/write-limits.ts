@@ -26,7 +26,7 @@ const SMALL_BYTES = 4 << 10
  * - the session registry is full (`clients/time/sweeper.ts`).
  *
  * Two limits apply when a group executes instead, through the allowance that it carries: the memory of the data
- * (`clients/writes/groups/memory-limit.ts`) and its work (`work-credit.ts`).
+ * (`memory-limit.ts`) and its work (`work-credit.ts`).
  */
 export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */

@@ -3,9 +3,9 @@ import { ReusedAllowance } from '../../../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import type { MemoryBudget } from '../../../../flow/memory-budget.ts'
 import type { MaxAllowances } from '../../../base/max-allowances.ts'
+import { type GrowthGrants, UNLIMITED_GRANT } from '../../../limits/memory-limit.ts'
 import type { WorkCredit } from '../../../limits/work-credit.ts'
 import type { Entry } from './entry.ts'
-import { type GrowthGrants, UNLIMITED_GRANT } from './memory-limit.ts'
 import { WorkShares } from './work-shares.ts'
 
 /** The grants of a replica without a memory limit. */

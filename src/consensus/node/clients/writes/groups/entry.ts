@@ -2,7 +2,7 @@ import type { StreamPlace } from '../../../../execution/allowance.ts'
 import type { Room } from '../../../../flow/memory-budget.ts'
 import type { GroupResponse, Requester, Respond } from '../../../base/requests.ts'
 import { ResendCredit } from '../../../base/resend-credit.ts'
-import type { Grant } from './memory-limit.ts'
+import type { Grant } from '../../../limits/memory-limit.ts'
 import type { Remainder } from './remainder.ts'
 
 /** After its first halt, a pipeline is resent as a whole, and after its second at least half of it. */

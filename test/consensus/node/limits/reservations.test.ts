@@ -1,14 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { SILENT } from '../../../../../src/consensus/node/base/logger.ts'
-import { ANY_REQUESTER, type Requester } from '../../../../../src/consensus/node/base/requests.ts'
-import {
-  type Grant,
-  MemoryLimit,
-  Reservations,
-} from '../../../../../src/consensus/node/clients/writes/groups/memory-limit.ts'
-import { initialMembership } from '../../../../../src/core/protocol/membership.ts'
-import { Requesters } from '../../../../../src/server/redis/connection/requesters.ts'
+import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
+import { ANY_REQUESTER, type Requester } from '../../../../src/consensus/node/base/requests.ts'
+import { type Grant, MemoryLimit, Reservations } from '../../../../src/consensus/node/limits/memory-limit.ts'
+import { initialMembership } from '../../../../src/core/protocol/membership.ts'
+import { Requesters } from '../../../../src/server/redis/connection/requesters.ts'
 
 const test = suite('The memory limit at admission')
 const MIB = 1 << 20
