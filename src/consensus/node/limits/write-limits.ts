@@ -23,7 +23,7 @@ const SMALL_BYTES = 4 << 10
  * - the disk is nearly full (`member/space.ts`);
  * - the journal fills its share of the smallest disk (`journal-share.ts`);
  * - the backlog is far above its limit (`throttle.ts`), or above its memory (`backlog-memory.ts`);
- * - the session registry is full (`clients/time/sweeper.ts`).
+ * - the session registry is full (`clients/session-sweeper.ts`).
  *
  * Two limits apply when a group executes instead, through the allowance that it carries: the memory of the data
  * (`memory-limit.ts`) and its work (`work-credit.ts`).

@@ -206,7 +206,7 @@ export const EXECUTION: readonly Mutant[] = [
     name: 'a tick is claimed when half of it is over',
     patches: [
       {
-        file: 'consensus/node/clients/time/sweeper.ts',
+        file: 'consensus/node/clients/session-sweeper.ts',
         from: 'ttlMs / TTL_TICKS',
         to: 'ttlMs / TTL_TICKS / 2',
       },

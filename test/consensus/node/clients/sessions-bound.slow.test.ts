@@ -1,12 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { SESSION_LIMITS } from '../../../../../src/consensus/execution/sweep.ts'
-import type { CommandError } from '../../../../../src/core/base/errors.ts'
-import { readTransactionResult } from '../../../../../src/store/encoding/command-results.ts'
-import { getCommand, putCommand, transactionCommand } from '../../../../../src/store/encoding/commands.ts'
-import { Replicas } from '../../../../support/clusters/replicas.ts'
-import { assertWithin, quickestMs, references } from '../../../../support/time-limits.ts'
-import { until } from '../../../../support/until.ts'
+import { SESSION_LIMITS } from '../../../../src/consensus/execution/sweep.ts'
+import type { CommandError } from '../../../../src/core/base/errors.ts'
+import { readTransactionResult } from '../../../../src/store/encoding/command-results.ts'
+import { getCommand, putCommand, transactionCommand } from '../../../../src/store/encoding/commands.ts'
+import { Replicas } from '../../../support/clusters/replicas.ts'
+import { assertWithin, quickestMs, references } from '../../../support/time-limits.ts'
+import { until } from '../../../support/until.ts'
 
 const test = suite('the limit on cached session results')
 

@@ -1,6 +1,6 @@
-import { TTL_TICKS } from '../../../execution/age.ts'
-import { encodeSweep, encodeTick } from '../../../execution/groups.ts'
-import type { SessionRegistry } from '../../../execution/sessions.ts'
+import { TTL_TICKS } from '../../execution/age.ts'
+import { encodeSweep, encodeTick } from '../../execution/groups.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import {
   isCrowded,
   isFull,
@@ -11,10 +11,10 @@ import {
   SESSION_LIMITS,
   type SessionLimits,
   type SessionUsage,
-} from '../../../execution/sweep.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
-import type { WriteLimits } from '../../limits/write-limits.ts'
-import type { Proposals } from '../writes/proposals.ts'
+} from '../../execution/sweep.ts'
+import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { WriteLimits } from '../limits/write-limits.ts'
+import type { Proposals } from './writes/proposals.ts'
 
 export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
   readonly sessions: SessionRegistry

@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
-import { connect } from '../../../../../src/client/index.ts'
-import { memoryShares } from '../../../../../src/consensus/system/memory.ts'
-import { putCommand, transactionCommand } from '../../../../../src/store/encoding/commands.ts'
-import { Replicas } from '../../../../support/clusters/replicas.ts'
-import { suite } from '../../../../support/suite.ts'
+import { connect } from '../../../../src/client/index.ts'
+import { memoryShares } from '../../../../src/consensus/system/memory.ts'
+import { putCommand, transactionCommand } from '../../../../src/store/encoding/commands.ts'
+import { Replicas } from '../../../support/clusters/replicas.ts'
+import { suite } from '../../../support/suite.ts'
 
 const test = suite('sessions with little memory')
 

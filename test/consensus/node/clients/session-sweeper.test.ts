@@ -1,9 +1,9 @@
 import * as assert from 'uvu/assert'
-import type { SessionRegistry } from '../../../../../src/consensus/execution/sessions.ts'
-import { SESSION_LIMITS, type SessionKind } from '../../../../../src/consensus/execution/sweep.ts'
-import { Sweeper } from '../../../../../src/consensus/node/clients/time/sweeper.ts'
-import { WriteLimits } from '../../../../../src/consensus/node/limits/write-limits.ts'
-import { suite } from '../../../../support/suite.ts'
+import type { SessionRegistry } from '../../../../src/consensus/execution/sessions.ts'
+import { SESSION_LIMITS, type SessionKind } from '../../../../src/consensus/execution/sweep.ts'
+import { Sweeper } from '../../../../src/consensus/node/clients/session-sweeper.ts'
+import { WriteLimits } from '../../../../src/consensus/node/limits/write-limits.ts'
+import { suite } from '../../../support/suite.ts'
 
 const test = suite('sweeps of the sessions')
 
