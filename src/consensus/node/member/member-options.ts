@@ -19,6 +19,7 @@ import type { Logger } from '../base/logger.ts'
 import type { MaxAllowances } from '../base/max-allowances.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
+import type { FileWatch } from '../checkpoints/file-watch.ts'
 import type { OpenInitialState } from '../checkpoints/initial-state.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
@@ -122,8 +123,8 @@ export interface MemberOptions extends NodeOptions, SharedParts {
   readonly presumedReadyUntilMs: number
   readonly transport: MemberTransport
   readonly listener: MemberListener
-  /** See `FileWatch`; null without a data directory. */
-  readonly fileWatch: { readonly isRepairing: boolean; check(): void; finish(): Promise<void> } | null
+  /** Null without a data directory. */
+  readonly fileWatch: Pick<FileWatch, 'isRepairing' | 'check' | 'finish'> | null
   /** Called when a membership change has closed the epoch. */
   readonly ending: () => void
   /** See `Requests.isChanging`. */

@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { RequiredFile, RequiredFiles } from '../../storage/required-files.ts'
 import { type Logger, warn } from '../base/logger.ts'
-import type { NodeState } from './node-state.ts'
+import type { Checkpointer } from './checkpointer.ts'
 
 /** How often a replica that is in no cluster checks its files. A member does so with each check of its disk space. */
 const LEARNER_CHECK_MS = 1000
@@ -20,7 +20,13 @@ const REPORT_MS = 3_600_000
 
 export interface FileWatchOptions {
   readonly files: RequiredFiles
-  readonly node: NodeState
+  readonly node: {
+    readonly role: { readonly kind: 'learner' | 'member' | 'removed' }
+    readonly member: {
+      readonly state: { readonly isRunning: boolean }
+      readonly checkpointer: Checkpointer | null
+    } | null
+  }
   readonly clock: Clock
   readonly logger: Logger
   /** Called just before a repair makes the replica not ready. */
