@@ -3,7 +3,7 @@ import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import { Refuses } from '../../../core/protocol/messages.ts'
 import type { Executor } from '../../execution/executor.ts'
 import type { PartOptions, TurnPart } from '../base/turn-part.ts'
-import type { NoticeExchange } from './notice-exchange.ts'
+import type { NoticeExchange } from '../notices/notice-exchange.ts'
 
 /** A ready member that is this far behind gives up its clients. Any other must be within {@link CAUGHT_UP_MS}. */
 const LAG_MS = 2000

@@ -29,9 +29,9 @@ import type { FollowerFeed } from '../followers/follower-feed.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
 import type { MemoryLimit } from '../limits/memory-limit.ts'
 import type { WorkCredit } from '../limits/work-credit.ts'
+import type { NoticeExchange } from '../notices/notice-exchange.ts'
 import type { InstanceObservers } from './instance-observers.ts'
 import type { LagHistory } from './lag-watch.ts'
-import type { NoticeExchange } from './notice-exchange.ts'
 import type { Space } from './space.ts'
 
 /** The environment and the settings of a replica, which its runner passes on to each member. */

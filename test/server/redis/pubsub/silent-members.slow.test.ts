@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { RETAIN_MS } from '../../../../src/consensus/node/member/notice-exchange.ts'
+import { RETAIN_MS } from '../../../../src/consensus/node/notices/notice-exchange.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
 import { suite } from '../../../support/suite.ts'
 import { times } from '../connection/pipelines.ts'

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { RETAIN_MS } from '../../../../src/consensus/node/member/notice-exchange.ts'
+import { RETAIN_MS } from '../../../../src/consensus/node/notices/notice-exchange.ts'
 import { freshSeed, Random } from '../../../support/random.ts'
 import { suite } from '../../../support/suite.ts'
 import { throws } from '../../../support/throws.ts'

@@ -1,12 +1,11 @@
 import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
-import type { NoticeId } from '../../../core/protocol/messages.ts'
+import type { AnyMessage, NoticeId } from '../../../core/protocol/messages.ts'
 import { MessageType, type Notice, type NoticePosition, type NoticeStatus } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { BroadcastListener, LossListener } from '../base/requests.ts'
 import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import { NoticeLog } from './notice-log.ts'
-import type { PeerFrames } from './peer-frames.ts'
 
 /** A peer that may lack something is asked for its status at this interval. */
 const ASK_MS = 100
@@ -37,7 +36,12 @@ export interface NoticeExchangeOptions {
 export interface NoticeHost {
   readonly id: number
   readonly members: Membership
-  readonly frames: Pick<PeerFrames, 'add' | 'send' | 'unsentBytes'>
+  /** See `PeerFrames`. Peers are given by row. */
+  readonly frames: {
+    add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void
+    send(): void
+    unsentBytes(to: number): number
+  }
   /** The number of the latest start of the data directory; null while nothing may be sent. */
   readonly start: () => number | null
   readonly arm: () => void

@@ -1,6 +1,6 @@
 import { ClusterShares } from '../../../../src/consensus/node/base/shares.ts'
-import { NoticeExchange } from '../../../../src/consensus/node/member/notice-exchange.ts'
 import { PeerFrames } from '../../../../src/consensus/node/member/peer-frames.ts'
+import { NoticeExchange } from '../../../../src/consensus/node/notices/notice-exchange.ts'
 import { isNoticeMessage } from '../../../../src/core/protocol/messages.ts'
 import { members } from '../../../support/clusters/members.ts'
 import type { Random } from '../../../support/random.ts'
