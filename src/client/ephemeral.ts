@@ -46,6 +46,8 @@ export class Ephemeral {
   readonly #ended: () => void
   readonly #loss = new AbortController()
   #token = 0
+  /** The value of the holder key: the id, followed by the token once the key of the token is missing. */
+  #holder: string
   #isMissing = false
   #released: Promise<void> | null = null
   #stopRenewals = () => {}
@@ -55,6 +57,7 @@ export class Ephemeral {
     this.signal = this.#loss.signal
     this.#registration = registration
     this.#ended = ended
+    this.#holder = registration.id
   }
 
   /** @internal Puts the key through `view`, whose signals abort only this call. */
@@ -90,14 +93,14 @@ export class Ephemeral {
   }
 
   get #isMine(): Condition[] {
-    const { keys, id, key, value } = this.#registration
-    return [conditionOf(keys.holder, id), conditionOf(key, value)]
+    const { keys, key, value } = this.#registration
+    return [conditionOf(keys.holder, this.#holder), conditionOf(key, value)]
   }
 
   async #renew(): Promise<void> {
-    const { store, keys, id, key, ttlMs, onRestored } = this.#registration
+    const { store, keys, key, ttlMs, onRestored } = this.#registration
     // In a sequence, a new TTL of a key that has one wakes no watch.
-    const renewal = [putCommand(keys.holder, id, ttlMs), expireCommand(key, { inMs: ttlMs }, 'some')]
+    const renewal = [putCommand(keys.holder, this.#holder, ttlMs), expireCommand(key, { inMs: ttlMs }, 'some')]
     const { outcome, results } = readTransactionResult(await store.execute(sequenceCommand(renewal, this.#isMine)))
     const failure = failureOf(outcome)
     if (failure !== null) throw failure
@@ -117,25 +120,28 @@ export class Ephemeral {
       .catch((error: CommandError) => (error.code === ErrorCode.wrongType ? null : Promise.reject(error)))
     const seen = (read?.results ?? []).map((result) => (result as { value: Uint8Array | null }).value)
     const [holder, token, present] = seen
-    // The token of a key that has expired may have been deleted as unused.
-    const isLatest = holder ? utf8(holder) === id : !token || Number(utf8(token)) === this.#token
-    const isReplaced = present && !equalBytes(present, 0, present.length, value, 0, value.length)
+    const [owner, ownersToken] = holder ? utf8(holder).split(' ') : []
+    // The token of a key that has expired may have been deleted as unused. Then an older owner can put the key back.
+    const isOverruled = !token && Number(ownersToken) < this.#token
+    const isLatest = holder ? owner === id || isOverruled : !token || Number(utf8(token)) === this.#token
+    const isReplaced = present && !isOverruled && !equalBytes(present, 0, present.length, value, 0, value.length)
     if (read === null || !isLatest || isReplaced) this.lose('was taken over')
     if (this.#released !== null) return false
-    this.#isMissing ||= present === null
+    this.#isMissing ||= present === null || isOverruled
+    if (!token) this.#holder = `${id} ${this.#token}`
     const { succeeded } = await store.transaction({
       if: names.map((name, at) => conditionOf(name, seen[at] ?? null)),
-      then: [{ put: keys.holder, value: id, ttlMs }, this.#put],
+      then: [{ put: keys.holder, value: this.#holder, ttlMs }, this.#put],
     })
     return succeeded
   }
 
   async #end(): Promise<void> {
-    const { store, keys, id, key } = this.#registration
+    const { store, keys, key } = this.#registration
     this.#stopRenewals()
     this.#ended()
     const deleting = store.transaction({ if: this.#isMine, then: [{ delete: key }] }).catch(() => {})
-    await Promise.all([deleting, free(store, keys.holder, id)])
+    await Promise.all([deleting, free(store, keys.holder, this.#holder)])
   }
 }
 

@@ -6,7 +6,7 @@ import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import { utf8 } from '../store/encoding/calls.ts'
 import { type Bytes, valueBytes } from '../store/encoding/commands.ts'
 import { Ephemeral, type EphemeralOptions } from './ephemeral.ts'
-import { type Claim, Lease, type LeaseKeys, type LeaseStore, leaseKeys, MAX_TTL_MS } from './lease.ts'
+import { type Claim, Elapsed, Lease, type LeaseKeys, type LeaseStore, leaseKeys, MAX_TTL_MS } from './lease.ts'
 import { type Platform, systemPlatform } from './platform.ts'
 import { Waiter } from './waiter.ts'
 
@@ -161,14 +161,11 @@ export class Leases {
     const signals = signal === undefined ? others : including(others, signal)
     const aborted = firstAborted(signals)
     if (aborted !== undefined) throw abortedBy(aborted, 'refused')
-    const id = this.#newId()
-    const value = `${id}${shown}`
     // The waiter may be dead: `leaders()` must not name it, and it must not hold for longer than its TTL.
     const acceptsHandover = Kind === Lease && minHoldMs === 0
     const [store, runtime] = [this.#store, this.#platform]
-    const claim: Claim = { store, runtime, name, keys, id, value, ttlMs, minHoldMs, acceptsHandover }
-    const waiter = new Waiter(claim)
-    this.#waiters.add(waiter)
+    const called = new Elapsed(runtime)
+    let waiter: Waiter
     return new Promise((resolve, reject) => {
       // The call rejects at once. The waiter leaves the queue as soon as a replica responds.
       const stopListening = onAbort(signals, (signal) => {
@@ -179,12 +176,21 @@ export class Leases {
       })
       const acquire = async () => {
         try {
-          const acquired = await waiter.take(waitMs)
-          // No await follows, so from here on only the lease can release the lock.
-          waiter.throwIfGivenUp()
-          const lease = new Kind(claim, acquired, (ended) => this.#held.delete(ended))
-          this.#held.add(lease)
-          return lease
+          for (let leftMs = waitMs; ; leftMs &&= Math.max((waitMs as number) - called.ms, 0)) {
+            const id = this.#newId()
+            const value = `${id}${shown}`
+            const claim: Claim = { store, runtime, name, keys, id, value, ttlMs, minHoldMs, acceptsHandover }
+            this.#waiters.delete(waiter)
+            waiter = new Waiter(claim)
+            this.#waiters.add(waiter)
+            const acquired = await waiter.take(leftMs)
+            // No await follows, so from here on only the lease can release the lock.
+            waiter.throwIfGivenUp()
+            if (acquired === null) continue
+            const lease = new Kind(claim, acquired, (ended) => this.#held.delete(ended))
+            this.#held.add(lease)
+            return lease
+          }
         } finally {
           this.#waiters.delete(waiter)
           stopListening()

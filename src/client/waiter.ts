@@ -19,6 +19,14 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 /** The predecessor of a waiter that joins after the end of the queue was lost. No waiter has this id. */
 const UNKNOWN = '?'
 
+/** A waiter, as a listing of the queue shows it. */
+interface Queued {
+  /** The predecessor that it has recorded; empty for none. */
+  readonly ahead: string
+  /** 0 if it has recorded none. */
+  readonly ticket: number
+}
+
 /**
  * Waits for a lock in a FIFO queue. Each waiter watches its predecessor, and only the first watches the holder. A queue
  * entry expires like a lock unless its owner renews it.
@@ -80,11 +88,12 @@ export class Waiter {
 
   /**
    * Acquires the lock immediately if it is free and has no waiters, however long the response takes. Otherwise waits in
-   * the queue.
+   * the queue. Resolves with null if its entry there has expired: later waiters would hand the lock to each other for
+   * ever, so the caller must queue again. That needs a new id, because the successor may still wait for this one.
    *
    * @param waitMs rejects with code `held` this long after the call; 0 for no waiting, undefined for no limit
    */
-  async take(waitMs: number | undefined): Promise<Acquisition> {
+  async take(waitMs: number | undefined): Promise<Acquisition | null> {
     const { store, runtime, keys, id, ttlMs, acceptsHandover } = this.#options
     const mayWait = waitMs !== 0
     let stopRenewals: (() => void) | undefined
@@ -103,8 +112,10 @@ export class Waiter {
       this.#hasResponse = true
       if (succeeded) return this.#acquired({ token: numberOf(results[0]), since, next: '' })
       const [last, tickets, holder] = state.map((_, at) => textOf(results[at])) as [string, string, string]
+      // Waiters that die, or leave together, leave their count behind.
+      const mayBeFree = last === '' && holder === '' && tickets !== ''
       if (!mayWait) {
-        if (last === '' && holder === '' && (await this.#clearTickets(tickets))) return await this.take(0)
+        if (mayBeFree && (await this.#clearTickets(tickets))) return await this.take(0)
         this.#hasLeft = true
         throw this.#held
       }
@@ -115,11 +126,17 @@ export class Waiter {
       if (!this.#isFirst) this.#renewEntry(this.#request === null ? [] : [this.#stay(this.#request, `${id} ${ttlMs}`)])
       this.throwIfGivenUp()
       stopRenewals = runtime.every(ttlMs / 3, () => this.#renew())
+      if (mayBeFree) this.#isFirst = [...(await this.#list()).keys()].every((other) => other === id)
+      let acquisition = mayBeFree && this.#isFirst ? await this.#takeNext(null) : null
       if (waitMs !== undefined) limit = runtime.after(Math.max(waitMs - since.ms, 0), () => this.giveUp(this.#held))
-      for (;;) {
-        const acquisition = await this.#takeNext((await this.#awaitTurn()) ? since : null)
-        if (acquisition !== null) return this.#acquired(acquisition)
+      for (let wasDequeued = false; acquisition === null && !wasDequeued;) {
+        const mayHold = await this.#awaitTurn()
+        wasDequeued = mayHold && this.#isDequeued
+        acquisition = await this.#takeNext(mayHold ? since : null)
       }
+      if (acquisition !== null) return this.#acquired(acquisition)
+      this.#leave()
+      return null
     } catch (error) {
       this.#leave()
       throw error
@@ -169,7 +186,6 @@ export class Waiter {
         if: [joined === null ? { key, absent: true } : { key, equals: value }],
         then: [...taking, ...dequeuing(keys, id), ...this.#withdrawing, ...state.map((get) => ({ get }))],
       })
-      this.#isDequeued = false
       if (!succeeded) return null
       seen = results.slice(-state.length)
     }
@@ -182,30 +198,44 @@ export class Waiter {
   async #findAhead(): Promise<string> {
     const { keys, id } = this.#options
     let queue = await this.#list()
-    // A waiter with an empty entry is the first, or has not recorded its ticket yet.
-    const unplaced = queue.filter((waiter) => waiter.ahead === '' && waiter.id !== id)
-    for (const waiter of unplaced) await this.#gone(keys.waiting(waiter.id), (ahead) => ahead !== '')
-    if (unplaced.length > 0) queue = await this.#list()
-    const ahead = queue.filter(({ ticket }) => ticket < this.#ticket)
-    return ahead.sort((a, b) => b.ticket - a.ticket)[0]?.id ?? ''
+    const listed = [...queue.keys()].filter((other) => other !== id)
+    // A waiter without a ticket, like a client of 0.7.0, stands right behind its predecessor.
+    const placeOf = (other: string): number => {
+      const waiter = queue.get(other)
+      if (other === id) return this.#ticket
+      return waiter === undefined ? Number.NaN : waiter.ticket || placeOf(waiter.ahead)
+    }
+    // If that is not in the queue, the waiter either is the first, or will soon record another predecessor.
+    const isUnplaced = (waiter?: Queued) => waiter !== undefined && !waiter.ticket && !queue.has(waiter.ahead)
+    for (;;) {
+      const unplaced = listed.find((other) => isUnplaced(queue.get(other)))
+      if (unplaced === undefined || this.#isDequeued) break
+      await this.#gone(keys.waiting(unplaced), (ahead) => ahead !== queue.get(unplaced)?.ahead)
+      queue = await this.#list()
+    }
+    const ahead = listed.filter((other) => placeOf(other) < this.#ticket)
+    const followed = new Set(ahead.map((other) => queue.get(other)?.ahead))
+    return ahead.filter((other) => !followed.has(other)).sort((a, b) => placeOf(b) - placeOf(a))[0] ?? ''
   }
 
-  /** Lists the waiters, among them all that joined before this one and still wait. A missing ticket is NaN. */
-  async #list(): Promise<{ id: string; ahead: string; ticket: number }[]> {
+  /** Lists the waiters by id, among them all that joined before this one and still wait. */
+  async #list(): Promise<Map<string, Queued>> {
     const { store, keys } = this.#options
     const prefix = keys.waiting('')
     const { length } = new TextEncoder().encode(prefix)
     const values = new Map<string, string>()
-    for await (const { entries } of store.entryPages({ prefix, consistency: 'min' }))
+    // In reverse, the page with a ticket is not older than that with its entry.
+    for await (const { entries } of store.entryPages({ prefix, reverse: true, consistency: 'min' }))
       for (const { key, value } of entries) values.set(prefix + latin1(key, length, key.length), latin1(value))
     const ids = [...values.keys()].map((key) => key.slice(prefix.length)).filter((id) => /^[0-9a-f]{24}$/.test(id))
-    return ids.map((id) => ({ id, ahead: values.get(prefix + id) ?? '', ticket: Number(values.get(keys.ticket(id))) }))
+    const ticketOf = (id: string) => Number(values.get(keys.ticket(id)) ?? 0)
+    return new Map(ids.map((id) => [id, { ahead: values.get(prefix + id) ?? '', ticket: ticketOf(id) }]))
   }
 
   /** Deletes a count of tickets that has outlasted its waiters. Resolves with false if one still waits. */
   async #clearTickets(count: string): Promise<boolean> {
     const { store, keys } = this.#options
-    if ((await this.#list()).length > 0) return false
+    if ((await this.#list()).size > 0) return false
     this.throwIfGivenUp()
     const isUnchanged = [
       { key: keys.tickets, equals: count },
@@ -255,8 +285,9 @@ export class Waiter {
     const ticket = this.#ahead === '' ? [] : [this.#stay(keys.ticket(id), `${this.#ticket}`)]
     const then = [this.#stay(key, this.#ahead), ...ticket, ...more]
     const renewed = ({ succeeded }: TransactionResponse) => {
-      this.#isDequeued = !succeeded
-      if (!succeeded) this.#watch?.close()
+      if (succeeded) return
+      this.#isDequeued = true
+      this.#watch?.close()
     }
     store.transaction({ if: [{ key, present: true }], then }).then(renewed, () => {})
   }

@@ -81,6 +81,27 @@ test('after an expiry, only the newer owner puts the key back, even if the older
   assert.equal([await c.get(KEY), newer.signal.aborted, restored], ['newer', false, 1])
 })
 
+test('the newer owner also wins if the token was deleted as unused, and the older one returns first', async () => {
+  await using all = await open()
+  const { cluster, a, b, c } = all
+  const older = await a.ephemeral(KEY, 'older', { ttlMs })
+  await cluster.partition([0])
+  const newer = await b.ephemeral(KEY, 'newer', { ttlMs })
+  await cluster.partition([0], [1])
+  await cluster.advance(2 * ttlMs)
+  const deleting = c.delete(`locks/${KEY}/ephemeral/token`)
+  await cluster.partition([1])
+  await deleting
+  // The older owner cannot know of the newer one now.
+  await cluster.advance(3 * ttlMs)
+  assert.is(await c.get(KEY), 'older')
+  await cluster.heal()
+  await cluster.advance(3 * ttlMs)
+  assert.equal([await c.get(KEY), older.signal.aborted, newer.signal.aborted], ['newer', true, false])
+  await newer.release()
+  assert.equal([await c.get(KEY), (await c.keys('locks/')).keys], [null, []])
+})
+
 test('a key that is deleted comes back, even without its token; one that is overwritten is given up', async () => {
   await using all = await open()
   const { cluster, a, b } = all

@@ -25,6 +25,8 @@ const never = () => new Promise<never>(() => {})
 /** A process that calls `lock` or `elect` once. */
 class Contender {
   lease: Lease | null = null
+  /** The code with which the call has rejected. */
+  error = ''
   /** After this many transactions, the process is dead. */
   lives = Number.POSITIVE_INFINITY
   /** The number of transactions that it has sent. */
@@ -48,7 +50,10 @@ class Contender {
       (lease) => {
         this.lease = lease
       },
-      (error) => assert.is(error.code, 'aborted'),
+      (error) => {
+        this.error = error.code
+        if (options.waitMs === undefined) assert.is(error.code, 'aborted')
+      },
     )
   }
 
@@ -170,6 +175,63 @@ test('a lock is free at once after its waiters have left together, and nothing r
     assert.equal(await queue.keys(), ['token'])
   }
 })
+
+test('a short wait gets a free lock, although its last waiters have left their count of tickets', async () => {
+  await using queue = await open()
+  const [holder, ...waiters] = [await queue.join(), await queue.join(), await queue.join()]
+  for (const { stop } of waiters) stop.abort()
+  await queue.assertOrder(holder)
+  assert.equal(await queue.keys(), ['tickets', 'token'])
+  await queue.assertOrder(await queue.join({ waitMs: 1 }))
+  assert.equal(await queue.keys(), ['token'])
+})
+
+test('a lock whose holder is empty counts as held', async () => {
+  await using queue = await open()
+  await queue.db.put('locks/x/holder', '')
+  for (const waitMs of [0, 1]) assert.is((await queue.join({ waitMs, lives: 20 })).error, 'held')
+})
+
+test('a waiter whose entry has expired queues again, or else handovers would pass it for ever', async () => {
+  await using queue = await open()
+  const { cluster, join } = queue
+  const [first, holder] = [await join(), await join()]
+  const [cutOff, impatient] = [await join(), await join({ waitMs: 2 * TTL_MS })]
+  const next = await join()
+  cutOff.die()
+  impatient.die()
+  await cluster.advance(TTL_MS + 200)
+  cutOff.lives = Number.POSITIVE_INFINITY
+  await cluster.advance(TTL_MS / 3)
+  impatient.lives = Number.POSITIVE_INFINITY
+  await cluster.advance(TTL_MS / 3)
+  const last = await join()
+  assert.is(impatient.error, '')
+  await cluster.advance(TTL_MS / 4)
+  assert.is(impatient.error, 'held')
+  await queue.assertOrder(first, holder, next, cutOff, last)
+  assert.equal(await queue.keys(), ['token'])
+})
+
+/** `o` records no ticket, like a client of 0.7.0. `x` gives up before the slow waiter `s` has read its entry. */
+for (const plan of ['ooxsw', 'wwooxso', 'owoxsoo', 'wxsxow']) {
+  test(`waiters without tickets keep their places: ${plan}`, async () => {
+    await using queue = await open()
+    const { cluster, db, join } = queue
+    const slow = slowToWatch(db)
+    const isTicket = (operation: object) => 'put' in operation && /\/[#>]/.test(`${operation.put}`)
+    const transaction = (sent: Transaction) =>
+      db.transaction({ ...sent, then: (sent.then ?? []).filter((o) => !isTicket(o)) })
+    const stores: Record<string, Partial<LeaseStore>> = { o: { transaction }, s: slow.store }
+    const [live, leavers] = [[await join()], [] as Contender[]]
+    for (const letter of plan) (letter === 'x' ? leavers : live).push(await join({ store: stores[letter] ?? {} }))
+    for (const { stop } of leavers) stop.abort()
+    await cluster.advance(MOMENT_MS)
+    slow.start()
+    await cluster.advance(TTL_MS / 2)
+    await queue.assertOrder(...live)
+  })
+}
 
 test('a release takes the lock for the next waiter, whose lease counts from its first request', async () => {
   await using queue = await open()

@@ -44,7 +44,8 @@ interface Contender {
 /** One call of `lock`. Times are virtual. */
 interface Wait {
   readonly name: string
-  readonly calledMs: number
+  /** When it sent the request that joined the queue. A waiter whose entry has expired joins again. */
+  calledMs: number
   /** When the response arrived with which it joined the queue. */
   joinedMs: number
   /** Until when its entry in the queue certainly exists. */
@@ -161,9 +162,9 @@ export class Waiters implements Scenario {
       const puts = applied.flatMap((operation) => ('put' in operation ? String(operation.put) : []))
       if (wait.joinedMs < sentMs && has('increment') && !has('get')) counters.add('locks handed over')
       if (!puts.some((key) => /\/[0-9a-f]+$/.test(key))) return response
+      if (!response.succeeded) Object.assign(wait, { calledMs: sentMs, joinedMs: time.now })
       // Until the first renewal, the lock may be handed over with a TTL that counts from the first request.
       const fromMs = sentMs - wait.calledMs < ttlMs / 4 || (!has('delete') && puts.length > 2) ? wait.calledMs : sentMs
-      wait.joinedMs = Math.min(wait.joinedMs, time.now)
       wait.liveUntilMs = Math.max(wait.liveUntilMs, fromMs + ttlMs * (1 - MAX_SLEW) - EARLY_MS)
       return response
     }
