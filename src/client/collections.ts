@@ -7,7 +7,7 @@ import { pairsOf, type Reply, ReplyReader } from '../store/encoding/reply-reader
 
 /** The part of the client that collections use. */
 export interface Store {
-  execute(command: Uint8Array, options?: { readonly reads?: boolean }): Promise<Uint8Array>
+  execute(command: Uint8Array, options?: { readonly reads?: boolean; readonly maxAgeMs?: number }): Promise<Uint8Array>
 }
 
 /**
@@ -32,10 +32,15 @@ export abstract class Collection {
     return this.#ask(name, args, true)
   }
 
-  async #ask(name: string, args: readonly (Bytes | number)[], reads: boolean): Promise<Reply> {
+  /** Like {@link read}; see `ReadOptions.maxAgeMs`. */
+  protected readWithin(maxAgeMs: number | undefined, name: string, ...args: (Bytes | number)[]): Promise<Reply> {
+    return this.#ask(name, args, true, maxAgeMs)
+  }
+
+  async #ask(name: string, args: readonly (Bytes | number)[], reads: boolean, maxAgeMs?: number): Promise<Reply> {
     const given = args.map((arg) => (typeof arg === 'number' ? numberText(arg) : arg))
     const command = built(() => dataCommand(name, [this.#key], given))
-    const { value } = done(await this.#store.execute(command, { reads }))
+    const { value } = done(await this.#store.execute(command, maxAgeMs === undefined ? { reads } : { reads, maxAgeMs }))
     try {
       return new ReplyReader(value, utf8).next()
     } catch (error) {

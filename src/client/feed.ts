@@ -58,12 +58,18 @@ export class Feed<Event = unknown> extends Collection {
     return closingOnReturn(watch, this.#follow(watch, position))
   }
 
-  /** Up to `limit` events, newest first: the latest ones, or those before the position `before`. */
-  async last(limit: number, options: { readonly before?: string | undefined } = {}): Promise<FeedEntry<Event>[]> {
-    built(() => assertNames('last', options, ['before']))
+  /**
+   * Up to `limit` events, newest first: the latest ones, or those before the position `before`. For `maxAgeMs`, see
+   * `ReadOptions`.
+   */
+  async last(
+    limit: number,
+    options: { readonly before?: string | undefined; readonly maxAgeMs?: number } = {},
+  ): Promise<FeedEntry<Event>[]> {
+    built(() => assertNames('last', options, ['before', 'maxAgeMs']))
     if (!Number.isSafeInteger(limit) || limit < 1) throw invalid(`limit: must be a positive integer, got ${limit}`)
     const from = options.before === undefined ? '+' : `${Math.max(seqOf(options.before) - 1, 0)}`
-    return (await this.#range('xrevrange', from, '-', limit)).map(([entry]) => entry)
+    return (await this.#range('xrevrange', from, '-', limit, options.maxAgeMs)).map(([entry]) => entry)
   }
 
   /** The position before the oldest event that is not trimmed. Follow from it to accept the loss of earlier ones. */
@@ -159,9 +165,9 @@ export class Feed<Event = unknown> extends Collection {
     throw new CommandError(ErrorCode.feedReplaced, 'refused', why)
   }
 
-  async #range(name: string, from: string, to: string, limit: number): Promise<Chained<Event>[]> {
-    const found = (await this.read(name, from, to, 'COUNT', limit)) as unknown as readonly [string, string[]][]
-    return found.map(([position, [jsonField, json, afterField, after]]) => {
+  async #range(name: string, from: string, to: string, limit: number, maxAgeMs?: number): Promise<Chained<Event>[]> {
+    const found: unknown = await this.readWithin(maxAgeMs, name, from, to, 'COUNT', limit)
+    return (found as readonly [string, string[]][]).map(([position, [jsonField, json, afterField, after]]) => {
       if (jsonField !== 'json' || afterField !== 'after')
         throw new CommandError(ErrorCode.wrongType, 'refused', `the stream entry ${position} is no event of a feed`)
       const seq = seqOf(position)
