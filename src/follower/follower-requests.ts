@@ -110,11 +110,7 @@ export class FollowerRequests {
     if (typeof mode !== 'number' || isWatching) return this.#admit(group, mode, counted, min, requester, isWatching)
     const { notReadable, machine, arm } = this.#options
     const repeating = machine.keyspace?.repeatsReads ? withRepeats(counted, requester, this.#repeat) : counted
-    try {
-      if (notReadable() === null && this.#routes.submitWithin(group, mode, repeating, requester)) return arm()
-    } catch (error) {
-      return counted(refusalBy(error))
-    }
+    if (notReadable() === null && this.#routes.submitWithin(group, mode, repeating, requester)) return arm()
     const [instead, reader] = withoutBound(requester)
     this.#admit(group, instead, counted, '', reader, false)
   }

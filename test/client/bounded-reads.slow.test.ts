@@ -9,13 +9,16 @@ import {
   decodeFromServer,
   encodeWelcome,
 } from '../../src/consensus/codec/client.ts'
+import { encodeGroup, GROUP_COUNT_AT } from '../../src/consensus/execution/groups.ts'
 import type { Watch } from '../../src/consensus/execution/watch.ts'
+import type { GroupResponse } from '../../src/consensus/node/base/requests.ts'
+import { writeU32 } from '../../src/core/base/bytes.ts'
 import { frame } from '../../src/core/codec/frame.ts'
 import { connect, jsonMachine, KeyValueStore, type Tx, type View } from '../../src/index.ts'
 import { getCommand, putCommand } from '../../src/store/encoding/commands.ts'
 import { testCluster } from '../../src/testing/index.ts'
 import { type Site, type Sites, withSites } from '../support/sites/sites.ts'
-import { rejects } from '../support/throws.ts'
+import { rejects, throws } from '../support/throws.ts'
 import { Failure } from '../verify/simulator/applications/redis-client.ts'
 
 const test = suite('reads with a bound on their age, in virtual time')
@@ -25,6 +28,8 @@ const BOUND = { maxAgeMs: 600 }
 const keys = (key: string) => [key]
 const commands = {
   add: { keys, update: (tx: Tx, key: string) => tx.put(key, ((tx.get(key) as number) ?? 0) + 1) },
+  log: { keys, update: (tx: Tx, key: string, event: string) => tx.append(key, event) },
+  pair: { keys: (a: string, b: string) => [a, b], view: (tx: View, a: string, b: string) => [tx.get(a), tx.get(b)] },
   other: { keys, view: (tx: View, _: string, key: string) => tx.get(key) ?? null },
 }
 const machine = () => jsonMachine(commands)
@@ -59,6 +64,7 @@ test('every kind of read is local at every site, and sees a write that has settl
         await warmUp(db, sleep)
         const value = String(site.runner.id)
         await Promise.all([writer.put('{k}a', value), writer.hash('h').set('f', value), writer.set('s').add(value)])
+        await writer.call('log', 'feed', value)
         await writer.settle(600)
         const reads: Record<string, () => Promise<unknown>> = {
           get: () => db.get('{k}a', BOUND),
@@ -69,6 +75,8 @@ test('every kind of read is local at every site, and sees a write that has settl
               .has(value)
               .then((has) => has && value),
           view: () => db.callLocal('other', ['{k}', '{k}a'], BOUND).then(String),
+          feed: async () => (await db.feed('feed').last(1, BOUND))[0]?.event,
+          timers: async () => (await Array.fromAsync(db.timers(BOUND))).length || value,
           entries: async () =>
             Buffer.from((await db.entries({ prefix: '{k}', ...BOUND })).entries[0]?.value ?? []).toString(),
           async transaction() {
@@ -133,6 +141,46 @@ test('invalid bounds, and bounds on writes, are refused', async () => {
   for (const maxAgeMs of [1, 60_000]) await rejects(db.execute(putCommand('k', '1'), { maxAgeMs }), 'bad_command')
   assert.is(await db.get('k'), null)
 })
+
+test('set() takes no value for the options of its handle', async () => {
+  await using cluster = await testCluster({ machine })
+  await using db = await connect(cluster.replica(0))
+  for (const value of [undefined, null, 'v', 7, new Uint8Array(0), {}, [], new Date(0), { token: 'secret' }])
+    throws(() => db.set('k', value as never), /use put\(key, value\)/)
+  assert.is(await db.set('k', { consistency: 'stale' }).has('v'), false)
+})
+
+test('a malformed group with a bound is refused, also if it waits while some key is due', () =>
+  withSites(async ({ sites, sleep }) => {
+    const [db, { requests }] = [await sites[0].library(), sites[0].runner]
+    for (const { runner } of sites) runner.member.expiries.turned = () => {}
+    await Promise.all([db.put('large', 'v'.repeat(1 << 20)), db.put('due', '1', { ttlMs: 100 })])
+    await warmUp(db, sleep)
+    const read = (group: Uint8Array) => new Promise<GroupResponse>((resolve) => requests.route(group, 600, resolve))
+    const malformed = encodeGroup([getCommand('k')])
+    writeU32(malformed, GROUP_COUNT_AT, 2 ** 32 - 1)
+    // These spend the budget of the turn.
+    const others = Array.from({ length: 20 }, () => read(encodeGroup([getCommand('large')])))
+    const response = await read(malformed)
+    assert.is(response.outcome === 'refused' && response.code, 'too_large')
+    assert.ok((await Promise.all(others)).every(({ outcome }) => outcome === 'done'))
+  }))
+
+test('across regions, a view of one hash tag takes no instance, and one of two tags does', () =>
+  withSites(
+    async ({ sites: [site], sleep }) => {
+      const db = await site.library<Machine>()
+      for (const key of ['{k}a', '{k}b', '{l}b']) await db.call('add', key)
+      // The client learns that the command only reads.
+      await db.call('pair', '{k}a', '{k}b')
+      for (const [key, expected] of Object.entries({ '{k}b': 0, '{l}b': 1 })) {
+        await sleep(1000)
+        const { result, instances } = await site.cost(() => db.call('pair', '{k}a', key))
+        assert.equal([result, instances], [[1, 1], expected], key)
+      }
+    },
+    { storeOf },
+  ))
 
 for (const [name, id] of Object.entries({ member: 2, follower: 3 })) {
   const open = () => testCluster({ machine, followers: 1 })

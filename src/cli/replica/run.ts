@@ -107,11 +107,8 @@ async function serve(
   shutdown: Shutdown,
 ): Promise<number> {
   const { client, redis, allowedOrigins, openPaths, drainTimeoutMs, tokenFloor } = given.settings
-  const {
-    redisMasterName: masterName,
-    redisSingleMaster: singleMaster,
-    redisLocalMaxAgeMs: localMaxAgeMs,
-  } = given.settings
+  const { redisMasterName: masterName, redisSingleMaster: singleMaster } = given.settings
+  const localMaxAgeMs = given.settings.redisLocalMaxAgeMs
   const { logger, warmUpMs } = options
   const servers: { close(): Promise<void> }[] = []
   let redisServer: RedisServer | undefined

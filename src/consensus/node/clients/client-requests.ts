@@ -159,7 +159,11 @@ export class ClientRequests {
     requester: Requester,
     isWatching: boolean,
   ): void {
-    if (typeof mode === 'number' && !isWatching) return this.#admitWithin(group, mode, counted, requester)
+    if (typeof mode === 'number' && !isWatching) {
+      if (this.#whyNot('min') === null && this.#serving?.routes.submitWithin(group, mode, counted, requester)) return
+      const [instead, reader] = withoutBound(requester)
+      return this.#admit(group, instead, counted, '', reader, false)
+    }
     const consistency = mode === 'log' || mode === 'stale' || mode === 'min' ? mode : 'linearizable'
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     if (this.#change.sinceMs > Number.NEGATIVE_INFINITY && this.#change.holds(requester.account)) {
@@ -189,17 +193,6 @@ export class ClientRequests {
       return counted(refusalBy(error))
     }
     serving.arm()
-  }
-
-  #admitWithin(group: Uint8Array, maxAgeMs: number, counted: Respond, requester: Requester): void {
-    try {
-      if (this.#whyNot('min') === null && this.#serving?.routes.submitWithin(group, maxAgeMs, counted, requester))
-        return
-    } catch (error) {
-      return counted(refusalBy(error))
-    }
-    const [mode, reader] = withoutBound(requester)
-    this.#admit(group, mode, counted, '', reader, false)
   }
 
   /** Admits the group again after the change of epoch. Its port has counted it against the memory budget. */

@@ -95,20 +95,24 @@ export class ReadRoutes {
   }
 
   /**
-   * Serves a group with a bound from the local state, which must be readable. Returns false if it cannot: the caller
-   * then admits the group again, as {@link withoutBound} says. Throws like {@link submit}.
+   * Serves a group with a bound from the local state, which must be readable, or refuses it. Returns false if it does
+   * neither: the caller then admits the group again, as {@link withoutBound} says.
    */
   submitWithin(group: Uint8Array, maxAgeMs: number, respond: Respond, requester: Requester): boolean {
     const { machine, freshness, expiries, time, lagMs, notReady, arm } = this.#options
     freshness.want(maxAgeMs)
     // A ready replica makes a linearizable read wait for the agreed time.
     if (!this.#isWithin(maxAgeMs) || (time() === null && notReady() === null)) return false
-    if (startsWithQuery(group, machine)) {
-      if (expiries.mayAnyBeDue(lagMs())) return false
-      this.reads.query(group, 'local', respond, requester)
-      arm()
-    } else if (this.#mayBeDue(group)) return false
-    else this.staleReads.submit(group, respond, requester, false)
+    try {
+      if (startsWithQuery(group, machine)) {
+        if (expiries.mayAnyBeDue(lagMs())) return false
+        this.reads.query(group, 'local', respond, requester)
+        arm()
+      } else if (this.#mayBeDue(group)) return false
+      else this.staleReads.submit(group, respond, requester, false)
+    } catch (error) {
+      respond(refusalBy(error))
+    }
     return true
   }
 

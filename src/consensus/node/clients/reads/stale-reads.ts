@@ -84,18 +84,21 @@ export class StaleReads implements TurnPart {
 
   #resume(group: ReadGroup): void {
     group.queue.close(group)
-    if (group.mayLag || !this.#options.seesDue(group)) this.#serve(group)
-    else this.#options.toLog(group)
+    this.#serve(group, group.mayLag ? null : group)
   }
 
-  #serve(read: StaleRead): void {
+  /** @param waited the same read, if it has waited and must not see a key that has become due */
+  #serve(read: StaleRead, waited: ReadGroup | null = null): void {
     if (read.requester.account?.isClosed === true) return read.respond(GONE)
-    const { budget } = this.#options
+    const { budget, seesDue, toLog, lagMs } = this.#options
     let response: GroupResponse | null = null
     budget.resume()
     this.#applied.work = 0
     try {
-      const results = this.#results(read)
+      // This comes first: the group of a client may be malformed, or write.
+      this.#checkGroup(read.bytes)
+      if (waited !== null && seesDue(waited)) return toLog(waited)
+      const results = this.#applied.apply(read, null, undefined, read.mayLag ? 0 : lagMs())
       if (results === null) this.#awaitRoom(read)
       else response = { outcome: 'done', results }
     } catch (error) {
@@ -116,15 +119,14 @@ export class StaleReads implements TurnPart {
     })
   }
 
-  #results(read: StaleRead): Uint8Array | null {
-    const { bytes } = read
+  /** Like {@link #check}, for a group. */
+  #checkGroup(bytes: Uint8Array): void {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes))
       throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of commands, and nothing after it')
     const notReady = reader.count === 0 ? this.#options.notReady() : null
     if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady.text)
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)
-    return this.#applied.apply(read, null, undefined, read.mayLag ? 0 : this.#options.lagMs())
   }
 
   /** Stamps the command. Throws an `EpaxosError` if it is not valid as a stale read. */
