@@ -9,10 +9,10 @@ const BUSY_WORK = 1 << 30
  */
 export function withholdQuanta({ scheduler }: MemoryBudget): () => void {
   const [{ room }, crowd] = [scheduler, new Contender()]
-  scheduler.room = () => ({ ...room(), work: 0 })
+  Object.assign(scheduler, { room: () => ({ ...room(), work: 0 }) })
   scheduler.submitted(crowd, BUSY_WORK, BUSY_WORK)
   return () => {
-    scheduler.room = room
+    Object.assign(scheduler, { room })
     scheduler.charge(crowd, 0, BUSY_WORK, null)
   }
 }

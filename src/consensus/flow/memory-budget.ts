@@ -5,8 +5,8 @@ import { COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { Flow, GIVE_UP_MS } from './flow.ts'
 import { less } from './miscounts.ts'
-import { Scheduler } from './scheduler.ts'
-import { Uploads } from './uploads.ts'
+import { type PipelineRoom, Scheduler } from './scheduler.ts'
+import { Uploads, type WriteRoom } from './uploads.ts'
 
 /** The memory of an idle connection: its socket, its streams and the objects of its port. */
 export const CONNECTION_BYTES = 8 << 10
@@ -32,6 +32,18 @@ export interface MemoryBudgetOptions {
   /** A reservation that has waited this long is stalled. */
   readonly requestTimeoutMs: number
   readonly clock: LoopClock
+}
+
+/** What the budget needs of the queue of writes. */
+export interface WriteQueue {
+  readonly pipelineRoom: PipelineRoom
+  readonly writeRoom: WriteRoom
+}
+
+/** A follower or a learner has no queue that could limit its clients. */
+export const NO_QUEUE: WriteQueue = {
+  pipelineRoom: { work: Number.POSITIVE_INFINITY, roundTripMs: 0, syncMs: 0 },
+  writeRoom: { bytes: Number.POSITIVE_INFINITY, flightMs: 0 },
 }
 
 /** What the budget needs of a client's connection. */
@@ -202,11 +214,12 @@ export class MemoryBudget {
   #waits = 0
   #disconnections = 0
 
-  constructor(options: MemoryBudgetOptions) {
+  /** @param queue returns that of the current epoch */
+  constructor(options: MemoryBudgetOptions, queue: () => WriteQueue = () => NO_QUEUE) {
     const { clientBudgetBytes = 1 << 30, commandLimits: { maxReplyBytes } = COMMAND_LIMITS, clock } = options
     this.#clock = clock
-    this.scheduler = new Scheduler(clock)
-    this.uploads = new Uploads(clock)
+    this.scheduler = new Scheduler(clock, () => queue().pipelineRoom)
+    this.uploads = new Uploads(clock, () => queue().writeRoom)
     this.#own = this.open()
     this.smallBytes = options.smallBytes ?? 64 << 10
     this.maxReplyBytes = maxReplyBytes

@@ -51,8 +51,7 @@ export interface PipelineRoom {
  * - Queries and watches are not metered, and are charged only for the size of their results.
  */
 export class Scheduler {
-  /** The member of the current epoch sets this. */
-  room: () => PipelineRoom = () => ({ work: Number.POSITIVE_INFINITY, roundTripMs: 0, syncMs: 0 })
+  readonly room: () => PipelineRoom
   readonly scarcity: Scarcity
   /** These tasks run at the start of a slice, because each stands for a whole queue of clients. */
   readonly first: RestingTasks
@@ -84,8 +83,9 @@ export class Scheduler {
   #iteration = 0
   #isIterating = false
 
-  constructor(clock: LoopClock) {
+  constructor(clock: LoopClock, room: () => PipelineRoom) {
     this.#clock = clock
+    this.room = room
     this.scarcity = new Scarcity(clock)
     this.first = new RestingTasks(clock, () => this.#schedule())
     this.#acceptDebt = new AcceptDebt(clock)

@@ -25,24 +25,24 @@ interface Uploader {
  * An admitted request can still be refused, if many slow ones complete together or small writes fill the queue.
  */
 export class Uploads {
-  /** The member of the current epoch sets this. */
-  room: () => WriteRoom = () => ({ bytes: Number.POSITIVE_INFINITY, flightMs: 0 })
   /** The size of the admitted bodies that are about to reach the queue of writes. */
   bytes = 0
   readonly waiting: Map<Uploader, () => void> = new Map()
   readonly #admitted = new Map<Uploader, { bytes: number }>()
   readonly #clock: LoopClock
+  readonly #room: () => WriteRoom
   #admittedMs = 0
 
-  constructor(clock: LoopClock) {
+  constructor(clock: LoopClock, room: () => WriteRoom) {
     this.#clock = clock
+    this.#room = room
   }
 
   /** Returns whether the client may read a body of this size. If not, it should ask again when `retry` is called. */
   admit(client: Uploader, bytes: number, retry: () => void): boolean {
     if (this.#admitted.has(client)) return true
     const [first = client] = this.waiting.keys()
-    const [room, nowMs] = [this.room(), this.#clock.now()]
+    const [room, nowMs] = [this.#room(), this.#clock.now()]
     if (first !== client || (this.bytes >= room.bytes && nowMs < this.#admittedMs + MAX_GAP_MS)) {
       this.waiting.set(client, retry)
       return false

@@ -4,7 +4,7 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Account, CONNECTION_BYTES, MemoryBudget } from '../../../src/consensus/flow/memory-budget.ts'
+import { type Account, CONNECTION_BYTES, MemoryBudget, NO_QUEUE } from '../../../src/consensus/flow/memory-budget.ts'
 import { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
 
 const test = suite('the memory budget')
@@ -12,11 +12,14 @@ const test = suite('the memory budget')
 const MIB = 1 << 20
 
 /** A budget of 96 MiB, of which 32 MiB are shared. No timer fires sooner than after `iterationMs`. */
-function setUp(iterationMs = 0) {
+function setUp(iterationMs = 0, writeRoom = NO_QUEUE.writeRoom) {
   const time = new VirtualTime()
   const after = (ms: number, act: () => void) => time.after(Math.max(ms, iterationMs), act)
   const clock = { now: () => time.now, soon: (act: () => void) => time.after(0, act), after }
-  const budget = new MemoryBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock })
+  const budget = new MemoryBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock }, () => ({
+    ...NO_QUEUE,
+    writeRoom,
+  }))
   const events: string[] = []
   const connect = (name: string, mib = 0, pinnedBytes = () => Number.POSITIVE_INFINITY) => {
     const account = budget.open({ extraBytes: 0, pinnedBytes, disconnect: () => events.push(`-${name}`) })
@@ -101,8 +104,7 @@ test('half-read requests complete one after another, and none is disconnected', 
 })
 
 test('one iteration admits only the uploads that the queue has room for, even if each ends at once', async () => {
-  const { budget, connect, pass } = setUp()
-  budget.uploads.room = () => ({ bytes: 8 * MIB, flightMs: 100 })
+  const { connect, pass } = setUp(0, { bytes: 8 * MIB, flightMs: 100 })
   let served = 0
   for (const account of Array.from({ length: 200 }, (_, at) => connect(`${at}`))) {
     const serve = () => {
@@ -117,9 +119,8 @@ test('one iteration admits only the uploads that the queue has room for, even if
 })
 
 test('a slow upload keeps the next one out for one flight, and a full queue for half a second', async () => {
-  const { budget, events, connect, pass } = setUp()
   const room = { bytes: MIB, flightMs: 100 }
-  budget.uploads.room = () => room
+  const { events, connect, pass } = setUp(0, room)
   for (const name of 'abc') connect(name).reserve(MIB, () => events.push(name), MIB)
   assert.equal([await pass(100), await pass(20)], ['', 'b'])
   room.bytes = 0
@@ -127,8 +128,7 @@ test('a slow upload keeps the next one out for one flight, and a full queue for 
 })
 
 test('long iterations of the event loop do not make an upload count as slow', async () => {
-  const { budget, events, connect, pass } = setUp(20)
-  budget.uploads.room = () => ({ bytes: MIB, flightMs: 0 })
+  const { events, connect, pass } = setUp(20, { bytes: MIB, flightMs: 0 })
   for (const name of 'abc') connect(name).reserve(MIB, () => events.push(name), MIB)
   assert.equal([await pass(300), await pass(40)], ['', 'b'])
 })

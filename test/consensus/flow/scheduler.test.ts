@@ -1,8 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { LoopClock } from '../../../src/consensus/base/clock.ts'
 import { Contender, FairQueue } from '../../../src/consensus/flow/fair-queue.ts'
 import { Flow } from '../../../src/consensus/flow/flow.ts'
-import { MemoryBudget } from '../../../src/consensus/flow/memory-budget.ts'
+import { MemoryBudget, NO_QUEUE } from '../../../src/consensus/flow/memory-budget.ts'
 import { Scheduler } from '../../../src/consensus/flow/scheduler.ts'
 import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_WORK } from '../../../src/consensus/flow/work.ts'
 import { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
@@ -13,12 +14,14 @@ const test = suite('the scheduler')
 /** Input that fills a whole slice. */
 const LONG_BYTES = 2 << 20
 
-function setUp() {
+const schedulerOn = (clock: LoopClock) => new Scheduler(clock, () => NO_QUEUE.pipelineRoom)
+
+function setUp(pipelineRoom = NO_QUEUE.pipelineRoom) {
   const time = new VirtualTime()
   let idleMs = 0
   const soon = (action: () => void) => time.after(0, action)
   const clock = { now: () => time.now, idle: () => idleMs, soon, after: time.after.bind(time) }
-  const budget = new MemoryBudget({ requestTimeoutMs: 2000, clock })
+  const budget = new MemoryBudget({ requestTimeoutMs: 2000, clock }, () => ({ ...NO_QUEUE, pipelineRoom }))
   const { scheduler } = budget
   /** Lets time pass in turns of 10 ms, of which the event loop is idle for this share. */
   const pass = async (ms: number, { isLagging = true, idleShare = 0 } = {}) => {
@@ -318,7 +321,7 @@ for (const [name, taskMs, connections, expected] of [
   test(name, () => {
     let [nowMs, iteration] = [0, 0]
     const due: (() => void)[] = []
-    const scheduler = new Scheduler({
+    const scheduler = schedulerOn({
       now: () => nowMs,
       accepted: () => Math.min(iteration, connections),
       soon: (action) => void due.push(action),
@@ -341,7 +344,7 @@ test('after a large reply that took over 50 ms, the next one waits for twice tha
   const { time, scheduler } = setUp()
   const startsMs: number[] = []
   let extraMs = 0
-  const slow = new Scheduler({
+  const slow = schedulerOn({
     now: () => time.now + extraMs,
     soon: (run) => time.after(0, run),
     after: time.after.bind(time),
@@ -361,7 +364,7 @@ test('after a large reply, waiting connections are accepted for twice the time t
   let [nowMs, quantumMs] = [0, 0]
   const due: (() => void)[] = []
   const soon = (action: () => void) => void due.push(action)
-  const scheduler = new Scheduler({ now: () => nowMs, accepted: () => nowMs, soon, after: () => assert.unreachable() })
+  const scheduler = schedulerOn({ now: () => nowMs, accepted: () => nowMs, soon, after: () => assert.unreachable() })
   const reader = new Flow(scheduler)
   reader.ask(LONG_BYTES, () => {})
   const charge = reader.submitted(LONG_BYTES, 1)
@@ -378,8 +381,7 @@ test('after a large reply, waiting connections are accepted for twice the time t
 })
 
 test('the room in the queue of writes limits the size of a quantum, and not its metered work', () => {
-  const { scheduler } = setUp()
-  scheduler.room = () => ({ work: 2 * MIN_QUANTUM_WORK, roundTripMs: 0, syncMs: 0 })
+  const { scheduler } = setUp({ work: 2 * MIN_QUANTUM_WORK, roundTripMs: 0, syncMs: 0 })
   const [loader, worker] = [new Flow(scheduler), new Flow(scheduler)]
   loader.submitted(300, 1)(10)
   const charge = worker.submitted(300, 1)

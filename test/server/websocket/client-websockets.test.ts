@@ -6,6 +6,7 @@ import { systemRuntime } from '../../../src/consensus/base/runtime.ts'
 import { ClientMessageType, decodeFromServer, encodeHello, encodeRequest } from '../../../src/consensus/codec/client.ts'
 import { CLIENT_VERSION } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
+import { NO_QUEUE } from '../../../src/consensus/flow/memory-budget.ts'
 import { Scheduler } from '../../../src/consensus/flow/scheduler.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { type Requests, type Respond, requestsOf } from '../../../src/consensus/node/base/requests.ts'
@@ -24,7 +25,7 @@ const test = suite('the time and the memory that client WebSockets take')
 
 const REFUSAL_MS = 0.01
 
-const NO_WINDOW = () => ({ work: Number.POSITIVE_INFINITY, roundTripMs: Number.POSITIVE_INFINITY, syncMs: 0 })
+const NO_WINDOW = { ...NO_QUEUE.pipelineRoom, roundTripMs: Number.POSITIVE_INFINITY }
 
 /** A port on a virtual clock, whose requests get no response. */
 class Port {
@@ -37,6 +38,7 @@ class Port {
   readonly paused = new Set<string>()
   readonly due: (() => void)[] = []
   readonly webSockets: ClientWebSockets
+  room = NO_QUEUE.pipelineRoom
 
   constructor(replica: Requests) {
     const submit = (group: Uint8Array, respond: Respond) => {
@@ -49,7 +51,7 @@ class Port {
       now: () => this.nowMs + this.codes.length * REFUSAL_MS,
       soon: (action: () => void) => void this.due.push(action),
     }
-    Object.assign(replica.budget, { scheduler: new Scheduler(runtime) })
+    Object.assign(replica.budget, { scheduler: new Scheduler(runtime, () => this.room) })
     this.webSockets = new ClientWebSockets(replica, accounts, SILENT, runtime)
   }
 
@@ -120,7 +122,7 @@ test('a connection that waits reads 2 MiB ahead, but nothing if memory is short'
     assert.equal([...port.paused], ['a', 'b'])
     others.close()
     release()
-    budget.scheduler.room = NO_WINDOW
+    port.room = NO_WINDOW
     while (port.due.length > 0) port.due.shift()?.()
     assert.equal([port.submitted.length, [...port.paused]], [22, []])
   }))
@@ -151,7 +153,7 @@ test('late requests are refused only in slices, however many were read ahead', (
 
 test('old requests are refused only after their connection has had no quantum for 2 s', () =>
   withPort((port, { budget }) => {
-    budget.scheduler.room = NO_WINDOW
+    port.room = NO_WINDOW
     for (const name of ['a', 'b']) port.connect(name)(200, 1, 100)
     for (; port.nowMs < 5000; port.nowMs += 500) assert.match(port.iteration(), /^[ab]\d/)
     assert.equal([port.codes.length, budget.scheduler.waiting], [0, 2])
@@ -162,8 +164,8 @@ test('old requests are refused only after their connection has had no quantum fo
 
 // The window usually keeps a connection below this limit. It does not count watches, or work that is stalled.
 test('requests beyond the in-flight byte limit are refused', () =>
-  withPort((port, { budget }) => {
-    budget.scheduler.room = NO_WINDOW
+  withPort((port) => {
+    port.room = NO_WINDOW
     port.connect('a')(20, 1 << 20)
     while (port.due.length > 0) port.due.shift()?.()
     assert.equal([port.submitted.length, port.codes], [MAX_IN_FLIGHT_BYTES >> 20, Array(4).fill('busy')])

@@ -8,7 +8,7 @@ import type { Clock } from '../../base/clock.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { MachineGate } from '../../execution/machine-gate.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
-import { MemoryBudget } from '../../flow/memory-budget.ts'
+import { MemoryBudget, NO_QUEUE } from '../../flow/memory-budget.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointReader, CheckpointStore } from '../../storage/checkpoints.ts'
 import { type Identity, knownTo, type MemberIdentity } from '../../transport/transport.ts'
@@ -92,7 +92,7 @@ export class EpochRunner {
     const shares = new ClusterShares(options.ownShares)
     const memoryLimit = new MemoryLimit(machine, logger, options)
     const listeners = new Listeners()
-    const memoryBudget = new MemoryBudget(options)
+    const memoryBudget = new MemoryBudget(options, () => node.member?.proposals ?? NO_QUEUE)
     const followers = new FollowerFeed({ node, clock, memoryBudget, flush: () => listeners.turn.emit() })
     this.clock = clock
     this.node = node

@@ -9,7 +9,7 @@ import { GROUP_HEADER_BYTES, GroupKind, groupSize } from '../../../execution/gro
 import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { groupEnd, Status } from '../../../execution/results.ts'
 import { GIVE_UP_MS } from '../../../flow/flow.ts'
-import { MemoryBudget } from '../../../flow/memory-budget.ts'
+import { MemoryBudget, type WriteQueue } from '../../../flow/memory-budget.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import { MaxAllowances } from '../../base/max-allowances.ts'
 import { ANY_REQUESTER, type GroupResponse, REPLICA_ITSELF, type Requester, type Respond } from '../../base/requests.ts'
@@ -71,7 +71,7 @@ export interface ProposalsOptions extends ProposerOptions, Pick<ResendsOptions, 
  * Takes a client's group from its admission to its response. Each attempt gets an allowance and goes to the
  * {@link Proposer}. What has halted goes to {@link Resends}, and what has ended to {@link Responses}.
  */
-export class Proposals implements TurnPart {
+export class Proposals implements TurnPart, WriteQueue {
   readonly proposer: Proposer
   readonly responses: Responses
   readonly allowances: AttemptAllowances
@@ -100,16 +100,6 @@ export class Proposals implements TurnPart {
       },
     })
     this.#queue = this.proposer.queue
-    memoryBudget.uploads.room = () => {
-      const { bytes, flightMs } = this.proposer.room
-      return { bytes: Math.min(bytes, MAX_WAITING_BYTES / 2) - this.#waitingBytes, flightMs }
-    }
-    const { peers } = options.forwarding.steering
-    memoryBudget.scheduler.room = () => ({
-      work: this.#queue.pipelineRoom,
-      roundTripMs: peers.floorMs,
-      syncMs: this.proposer.syncTime.ms,
-    })
     this.allowances = new AttemptAllowances(maxAllowances, memoryBudget, arm, grants, options.workCredit)
     this.#resends = new Resends({
       ...options,
@@ -235,6 +225,16 @@ export class Proposals implements TurnPart {
     this.#pollMs = 0
     const entry = new Entry([respond], null, clock.now() + requestTimeoutMs, REPLICA_ITSELF)
     this.#queue.addAlone(batch, entry, isFirst)
+  }
+
+  get writeRoom(): WriteQueue['writeRoom'] {
+    const { bytes, flightMs } = this.proposer.room
+    return { bytes: Math.min(bytes, MAX_WAITING_BYTES / 2) - this.#waitingBytes, flightMs }
+  }
+
+  get pipelineRoom(): WriteQueue['pipelineRoom'] {
+    const { floorMs } = this.#options.forwarding.steering.peers
+    return { work: this.#queue.pipelineRoom, roundTripMs: floorMs, syncMs: this.proposer.syncTime.ms }
   }
 
   get hasWork(): boolean {
