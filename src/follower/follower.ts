@@ -86,7 +86,9 @@ export class Follower implements Service, FollowerPort {
   readonly isLeaving = false
   readonly forWrites = []
   readonly acceptsWrites = false
-  readonly lastNotice = null
+  readonly progress = this
+  readonly notices = { last: null, has: () => true, hasLast: () => true }
+  readonly events = new Listeners()
   readonly isExecutedByAll = () => false
   isMachineClosed = false
   admitsNoClient = false
@@ -94,7 +96,6 @@ export class Follower implements Service, FollowerPort {
   readonly #onFailure: (error: Error) => void
   readonly #gate: MachineGate
   readonly #clock: Clock
-  readonly #listeners = new Listeners()
   readonly #readinessLog: ReadinessLog
   readonly #links: MemberLinks
   readonly #replicator: Replicator
@@ -184,7 +185,7 @@ export class Follower implements Service, FollowerPort {
 
   #poll(): void {
     // The requests that have waited in the sockets may have been repeated elsewhere, and must not follow those.
-    if (this.#wasPaused) this.#listeners.outage.emit(false)
+    if (this.#wasPaused) this.events.outage.emit(false)
     this.#polledMs = this.#clock.now()
     this.#relay.poll(this.#polledMs)
     const maintenance = this.#replicator.state && this.#gate.keyspace?.maintenance
@@ -214,14 +215,14 @@ export class Follower implements Service, FollowerPort {
     this.#relay.turn()
     const { state } = this.#replicator
     if (state !== null) this.#requests.turn(state, this.#clock.now())
-    this.#listeners.turn.emit()
+    this.events.turn.emit()
   }
 
   /** Ends all requests, and disconnects all clients: subscribers would miss events, and users may change unseen. */
   #hangUp(why: string): void {
     this.#requests.abandon(why)
-    this.#listeners.turn.emit()
-    this.#listeners.outage.emit(false)
+    this.events.turn.emit()
+    this.events.outage.emit(false)
   }
 
   readonly #fail = (thrown: unknown): void => {
@@ -248,7 +249,7 @@ export class Follower implements Service, FollowerPort {
     const closed = this.#replicator.close()
     this.#requests.abandon(why)
     this.#links.close()
-    this.#listeners.turn.emit()
+    this.events.turn.emit()
     return closed
   }
 
@@ -410,14 +411,6 @@ export class Follower implements Service, FollowerPort {
     }
   }
 
-  onTurn(listener: () => void): () => void {
-    return this.#listeners.turn.add(listener)
-  }
-
-  onOutage(listener: (isCutOff: boolean) => void): () => void {
-    return this.#listeners.outage.add(listener)
-  }
-
   /** The members can take the clients of a follower at any time. */
   drainClients(timeoutMs: number): Promise<void> {
     const isRunning = () => !this.#isClosing
@@ -436,14 +429,6 @@ export class Follower implements Service, FollowerPort {
   /** Notices travel only between members. */
   broadcast(): boolean {
     return false
-  }
-
-  hasNotice(): boolean {
-    return true
-  }
-
-  hasLastNotice(): boolean {
-    return true
   }
 
   onBroadcast(): () => void {

@@ -160,7 +160,7 @@ export class FollowerState {
     return this.#options.machine.checksums?.stateSum() ?? 0
   }
 
-  /** See `Requests.ageMs`. */
+  /** See `Progress.ageMs`. */
   get ageMs(): number | null {
     return this.freshMs === null ? null : withMargin(this.#options.clock.now() - this.freshMs)
   }
@@ -180,7 +180,7 @@ export class FollowerState {
     return slots.every((slot, row) => slot <= this.executed.prefix(row))
   }
 
-  /** See `Requests.token`. */
+  /** See `Progress.token`. */
   get token(): string {
     const { row, slot = 0 } = this.unfinished ?? {}
     const frontier = this.executed.frontier.map((last, at) => (at === row ? Math.max(last, slot) : last))

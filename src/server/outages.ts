@@ -28,7 +28,7 @@ export function hangUpOnOutage(
       if (stale === before) stale = 0
       else check(stale)
     })
-  return replica.onOutage((isCutOff) => {
+  return replica.events.outage.add((isCutOff) => {
     hangUp(isCutOff)
     // Linux queues one connection more than it is asked to.
     stale = BACKLOG + 1

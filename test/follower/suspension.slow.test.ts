@@ -29,7 +29,7 @@ test('is as old as the suspension, forwards no write that has waited, and discon
     const follower = new Follower({ options, follow, security, clock, runtime: client, platform }, (error) =>
       assert.unreachable(error.message),
     )
-    follower.onOutage(() => outages++)
+    follower.events.outage.add(() => outages++)
     const write = () =>
       new Promise<GroupResponse>((resolve) =>
         follower.submit(encodeGroup([putCommand('k', 'v')]), resolve, { ...ANY_REQUESTER, login: ANONYMOUS }),

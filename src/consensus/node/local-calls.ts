@@ -115,7 +115,7 @@ export class LocalCalls {
         return encodeGroup([command])
       })
       const { replica } = this.#options
-      const { consistency = 'linearizable', token = consistency === 'min' ? replica.token : '' } = rest
+      const { consistency = 'linearizable', token = consistency === 'min' ? replica.progress.token : '' } = rest
       return await this.#queue('reads').call(group, { signals, read: { mode: rest.maxAgeMs || consistency, token } })
     })
   }

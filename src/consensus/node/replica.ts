@@ -244,12 +244,12 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * replica. Empty before the bootstrap.
    */
   get token(): string {
-    return this.#service.token
+    return this.#service.progress.token
   }
 
   /** The local state may lack writes that were acknowledged in the last `ageMs` ms. Null if that is unknown. */
   get ageMs(): number | null {
-    return this.#service.ageMs
+    return this.#service.progress.ageMs
   }
 
   /**

@@ -5,7 +5,6 @@ import {
   isSameClusterVersion,
   MIN_CLUSTER_VERSION,
 } from '../../core/protocol/cluster-version.ts'
-import type { NoticeId } from '../../core/protocol/messages.ts'
 import { VERSION } from '../base/version.ts'
 import type { StateMachine } from '../execution/machine.ts'
 import type { Account, MemoryBudget } from '../flow/memory-budget.ts'
@@ -22,12 +21,14 @@ import type {
   Backup,
   BroadcastListener,
   ChangeRequest,
-  EpochInstance,
   Instances,
   LossListener,
   Members,
+  NoticeProgress,
+  Progress,
   QuickStatus,
   ReadMode,
+  ReplicaEvents,
   Requester,
   Respond,
   Resume,
@@ -73,6 +74,10 @@ export class ReplicaService implements Service {
   readonly maxAllowances: MaxAllowances
   readonly drain: Drain
   readonly instances: Instances
+  readonly progress: Progress
+  readonly notices: NoticeProgress
+  readonly events: ReplicaEvents
+  readonly requestTimeoutMs: number
   isMachineClosed = false
   readonly #runner: EpochRunner
   readonly #options: ServiceOptions
@@ -93,6 +98,10 @@ export class ReplicaService implements Service {
     this.maxAllowances = shared.maxAllowances
     this.drain = shared.drain
     this.instances = shared.observers
+    this.progress = runner.requests
+    this.notices = shared.notices
+    this.events = shared.listeners
+    this.requestTimeoutMs = runner.requestTimeoutMs
     this.#runner = runner
     this.#options = options
     this.#urls = new ClientUrls(() => this.id, options.clientUrl)
@@ -184,10 +193,6 @@ export class ReplicaService implements Service {
     return notReady
   }
 
-  get requestTimeoutMs(): number {
-    return this.#runner.requestTimeoutMs
-  }
-
   get isChanging(): boolean {
     return this.#runner.isChanging
   }
@@ -220,40 +225,8 @@ export class ReplicaService implements Service {
     return this.#runner.requests.isWideArea
   }
 
-  get token(): string {
-    return this.#runner.requests.token
-  }
-
-  get executing(): EpochInstance | null {
-    return this.#runner.requests.executing
-  }
-
-  hasExecuted(instance: EpochInstance): boolean {
-    return this.#runner.requests.hasExecuted(instance)
-  }
-
-  isExecutedByAll(token: string): boolean {
-    return this.#runner.requests.isExecutedByAll(token)
-  }
-
-  get ageMs(): number | null {
-    return this.#runner.requests.ageMs
-  }
-
   broadcast(notice: Uint8Array): boolean {
     return this.#runner.shared.notices.broadcast(notice)
-  }
-
-  get lastNotice(): NoticeId | null {
-    return this.#runner.shared.notices.last
-  }
-
-  hasNotice(id: NoticeId): boolean {
-    return this.#runner.shared.notices.has(id)
-  }
-
-  hasLastNotice(member: number): boolean {
-    return this.#runner.shared.notices.hasLast(member)
   }
 
   onBroadcast(listener: BroadcastListener, onLoss: LossListener = () => {}, onRemoval = () => {}): () => void {
@@ -262,14 +235,6 @@ export class ReplicaService implements Service {
     return () => {
       for (const stop of stops) stop()
     }
-  }
-
-  onTurn(listener: () => void): () => void {
-    return this.#runner.shared.listeners.turn.add(listener)
-  }
-
-  onOutage(listener: (isCutOff: boolean) => void): () => void {
-    return this.#runner.shared.listeners.outage.add(listener)
   }
 
   backup(): Promise<Backup> {

@@ -192,7 +192,7 @@ class ClientPort {
     this.access.listening(port)
     this.replica.security.recordListener(host, 'clients')
     this.diagnostics.start()
-    this.#endFlush = this.replica.onTurn(() => {
+    this.#endFlush = this.replica.events.turn.add(() => {
       this.accounts.refresh()
       this.#webSockets.flush()
     })

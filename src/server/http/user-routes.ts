@@ -30,8 +30,8 @@ const POLL_MS = 20
  * seems down may still serve them, through another peer. By the limit, it has the change, or has given up its clients.
  */
 async function replyOnceEverywhere({ replica, reply }: HttpCall): Promise<void> {
-  const [{ token }, endMs] = [replica, performance.now() + OUTAGE_SILENCE_MS]
-  while (reply.open && !replica.isExecutedByAll(token) && performance.now() < endMs)
+  const [{ token }, endMs] = [replica.progress, performance.now() + OUTAGE_SILENCE_MS]
+  while (reply.open && !replica.progress.isExecutedByAll(token) && performance.now() < endMs)
     await pause(Math.min(POLL_MS, endMs - performance.now()))
   reply.noContent()
 }

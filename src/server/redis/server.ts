@@ -299,7 +299,7 @@ export class RedisPort implements Port, RedisServer {
     const keys = localKeys(replica)
     if (keys !== null) keys.profiler.now = () => this.runtime.now()
     keys?.messages.listeners.add(this.deliveries)
-    this.#endFlush = replica.onTurn(() => {
+    this.#endFlush = replica.events.turn.add(() => {
       this.#flush()
       this.statistics.sample(replica)
     })
@@ -367,7 +367,7 @@ export class RedisPort implements Port, RedisServer {
   publish(session: RedisSession, kind: ChannelKind, channel: Buffer, payload: Buffer): number | null {
     const message = { kind, channel, payload, about: channel, from: OWN }
     if (!this.#notices.publish(message, session.lastInstance)) return null
-    session.lastNotice = this.replica.lastNotice
+    session.lastNotice = this.replica.notices.last
     return this.deliveries.plain(message, session.lastInstance) + this.counts.elsewhere(kind, channel)
   }
 

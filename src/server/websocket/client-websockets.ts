@@ -518,8 +518,8 @@ export class ClientWebSockets {
     if ((consistency === 'stale' || maxAgeMs > 0) && connection.unsentBytes > MAX_IN_FLIGHT_BYTES) {
       return this.#enqueue(connection, encodeNotDone(id, 'refused', OVER_LIMIT.code, OVER_LIMIT.message))
     }
-    const token = tokens ? union(this.#replica.token, min) : ''
-    const { ageMs = consistency === 'stale' ? this.#replica.ageMs : null } = response
+    const token = tokens ? union(this.#replica.progress.token, min) : ''
+    const { ageMs = consistency === 'stale' ? this.#replica.progress.ageMs : null } = response
     this.#enqueue(connection, encodeDone(id, fitIntoFrame(response.results), token, ageMs))
   }
 

@@ -64,7 +64,7 @@ export class InProcessServer implements InProcessPort<never> {
 
   #start(): ClientWebSockets {
     const connections = new ClientWebSockets(this.#replica, trusting(this.#entry), SILENT, this.runtime)
-    this.#replica.onTurn(() => connections.flush())
+    this.#replica.events.turn.add(() => connections.flush())
     return connections
   }
 }

@@ -90,9 +90,9 @@ test('nor can a removed user write on an open connection, or through a follower 
 
 test('the reply follows from the reports of the members, and a new user waits for none', async () => {
   const requests = requestsOf(replicas.replica(0))
-  const isExecutedByAll = requests.isExecutedByAll.bind(requests)
+  const isExecutedByAll = requests.progress.isExecutedByAll.bind(requests.progress)
   const verdicts: boolean[] = []
-  requests.isExecutedByAll = (token) => verdicts[verdicts.push(isExecutedByAll(token)) - 1] as boolean
+  requests.progress.isExecutedByAll = (token) => verdicts[verdicts.push(isExecutedByAll(token)) - 1] as boolean
   await change('bob', { roles: ['write'], password: 'old' })
   assert.equal(verdicts, [])
   // On a busy machine, the limit may end one wait.

@@ -5,6 +5,7 @@ import { DurationHistogram } from '../../../src/consensus/metrics/durations.ts'
 import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.ts'
 import { realClock } from '../../../src/consensus/node/base/clock.ts'
 import { Drain } from '../../../src/consensus/node/base/drain.ts'
+import { Listeners } from '../../../src/consensus/node/base/listeners.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
 import { MaxAllowances } from '../../../src/consensus/node/base/max-allowances.ts'
 import type { NotReady } from '../../../src/consensus/node/base/not-ready.ts'
@@ -37,12 +38,9 @@ export function fakeMember(id: number, client = ''): FakeMember {
 /** A fake replica for front ends that need no cluster: it reports what a test sets, and executes every command. */
 export class FakeRequests implements Requests {
   readonly acceptsWrites = true
-  readonly executing = null
-  readonly lastNotice = null
-  readonly hasExecuted = () => true
-  readonly isExecutedByAll = () => true
-  readonly hasNotice = () => true
-  readonly hasLastNotice = () => false
+  readonly progress = { token: '', ageMs: null, executing: null, hasExecuted: () => true, isExecutedByAll: () => true }
+  readonly notices = { last: null, has: () => true, hasLast: () => false }
+  readonly events = new Listeners()
   readonly drain = new Drain()
   readonly maxAllowances = new MaxAllowances()
   id: number | null
@@ -51,11 +49,9 @@ export class FakeRequests implements Requests {
   clientUrls: readonly string[] = []
   notReady: NotReady | null = null
   readonly isChanging = false
-  readonly token = ''
   readonly security = new Security(null, SILENT)
   readonly requestTimeoutMs = 2000
   readonly budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: this.requestTimeoutMs })
-  readonly ageMs = null
   readonly machine = new KeyValueMachine()
   version = '1.2.0'
   format = 10
@@ -76,7 +72,6 @@ export class FakeRequests implements Requests {
   readonly waiting: (() => void)[] = []
   /** Handles a membership change. */
   onChange: () => Promise<void> = async () => {}
-  readonly #listeners = new Set<() => void>()
 
   constructor(id: number | null) {
     this.id = id
@@ -110,7 +105,7 @@ export class FakeRequests implements Requests {
 
   /** Ends a turn. */
   turn(): void {
-    for (const listener of this.#listeners) listener()
+    this.events.turn.emit()
   }
 
   readonly isWideArea = false
@@ -206,14 +201,5 @@ export class FakeRequests implements Requests {
 
   onBroadcast(): () => void {
     return () => {}
-  }
-
-  onOutage(): () => void {
-    return () => {}
-  }
-
-  onTurn(listener: () => void): () => void {
-    this.#listeners.add(listener)
-    return () => this.#listeners.delete(listener)
   }
 }

@@ -1,7 +1,7 @@
 import type { Announcement } from '../../transport/transport.ts'
 import type { BroadcastListener, LossListener } from './requests.ts'
 
-/** The subscriptions of the front ends to the events of a replica, across epochs. `Requests` describes each event. */
+/** The subscriptions of the front ends to the events of a replica, across epochs. See `ReplicaEvents`. */
 export class Listeners {
   readonly turn = new Topic()
   readonly outage = new Topic<[isCutOff: boolean]>()

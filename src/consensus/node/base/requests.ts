@@ -43,7 +43,7 @@ export type GroupResponse =
        * the client's later reads that are in flight may be out of order.
        */
       readonly precedesLaterReads?: boolean
-      /** For a watch: `Requests.ageMs` if no further change is known here, and otherwise null. */
+      /** For a watch: `Progress.ageMs` if no further change is known here, and otherwise null. */
       readonly ageMs?: number | null
     }
   | {
@@ -360,6 +360,54 @@ export interface Instances {
   readonly reach: KeyCoverage
 }
 
+/** How far the local state has come. */
+export interface Progress {
+  /**
+   * A token for everything that has executed on this replica, including the commands whose responses are being sent. A
+   * `min` read with this token sees all of it, on any replica. Empty before the bootstrap.
+   */
+  readonly token: string
+
+  /** The instance whose command the state machine is applying; null outside of one. */
+  readonly executing: EpochInstance | null
+
+  /** Whether the local state includes an instance. It includes all that have executed in earlier epochs. */
+  hasExecuted(instance: EpochInstance): boolean
+
+  /** Whether heartbeats show that every member has executed a {@link token} of this replica. False after its epoch. */
+  isExecutedByAll(token: string): boolean
+
+  /**
+   * The staleness bound: the local state may lack writes that were acknowledged in the last `ageMs` ms. Null if
+   * unknown. It includes suspensions of the machine, and a margin for its clock.
+   */
+  readonly ageMs: number | null
+}
+
+/** How far the notices of {@link Requests.broadcast} have come. */
+export interface NoticeProgress {
+  /** The last notice that this replica has broadcast; null if it has none, or may not send yet. */
+  readonly last: NoticeId | null
+
+  /** Whether a notice will not be delivered here any more: it was, or it is lost, or it is this member's own. */
+  has(id: NoticeId): boolean
+
+  /** Whether a member has shut down cleanly, and all its notices have arrived here. */
+  hasLast(member: number): boolean
+}
+
+/** What a server can subscribe to. A listener must not throw, and `add` returns a function that unsubscribes. */
+export interface ReplicaEvents {
+  /** A server should flush its buffered responses. */
+  readonly turn: { add(listener: () => void): () => void }
+  /**
+   * Clients may have failed over (architecture.md, Outages): the process was paused or busy, or the replica lags, or it
+   * `isCutOff` from every quorum or from its disk. Directly afterwards, the open writes of remote clients end as
+   * unknown.
+   */
+  readonly outage: { add(listener: (isCutOff: boolean) => void): () => void }
+}
+
 /** The interface through which front ends (HTTP, the client WebSocket, the library) use a replica. */
 export interface Requests {
   /** The state machine, for hints from the local state. Commands must go through {@link submit} or {@link read}. */
@@ -376,6 +424,9 @@ export interface Requests {
   readonly maxAllowances: Pick<MaxAllowances, 'limits' | 'set'>
   /** Every port registers here while it is open. */
   readonly drain: Drain
+  readonly progress: Progress
+  readonly notices: NoticeProgress
+  readonly events: ReplicaEvents
   /** The member id; null until the replica has joined a cluster. */
   readonly id: number | null
   /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
@@ -432,27 +483,6 @@ export interface Requests {
   read(group: Uint8Array, mode: ReadMode, respond: Respond, min?: string, requester?: Requester): void
 
   /**
-   * A token for everything that has executed on this replica, including the commands whose responses are being sent. A
-   * `min` read with this token sees all of it, on any replica. Empty before the bootstrap.
-   */
-  readonly token: string
-
-  /** The instance whose command the state machine is applying; null outside of one. */
-  readonly executing: EpochInstance | null
-
-  /** Whether the local state includes an instance. It includes all that have executed in earlier epochs. */
-  hasExecuted(instance: EpochInstance): boolean
-
-  /** Whether heartbeats show that every member has executed a {@link token} of this replica. False after its epoch. */
-  isExecutedByAll(token: string): boolean
-
-  /**
-   * The staleness bound: the local state may lack writes that were acknowledged in the last `ageMs` ms. Null if
-   * unknown. It includes suspensions of the machine, and a margin for its clock.
-   */
-  readonly ageMs: number | null
-
-  /**
    * Takes a point-in-time backup that contains every write that any replica acknowledged before this call. It writes a
    * checkpoint. Rejects with an `EpaxosError`: `not_ready`, `not_found` for durability "memory", `disk_full`,
    * `storage`, or `closed`.
@@ -506,31 +536,12 @@ export interface Requests {
    */
   broadcast(notice: Uint8Array): boolean
 
-  /** The last notice that this replica has broadcast; null if it has none, or may not send yet. */
-  readonly lastNotice: NoticeId | null
-
-  /** Whether a notice will not be delivered here any more: it was, or it is lost, or it is this member's own. */
-  hasNotice(id: NoticeId): boolean
-
-  /** Whether a member has shut down cleanly, and all its notices have arrived here. */
-  hasLastNotice(member: number): boolean
-
   /**
    * Calls `listener` with each notice that other members {@link broadcast}. The bytes are read-only. Calls `onLoss`
    * if notices may have been lost, before any later one of their sender. Calls `onRemoval` when this replica is being
    * removed, as the last chance to broadcast. None of them may throw. Returns a function that unsubscribes.
    */
   onBroadcast(listener: BroadcastListener, onLoss?: LossListener, onRemoval?: () => void): () => void
-
-  /** Calls `listener` when a server should flush its buffered responses. Returns a function that unsubscribes. */
-  onTurn(listener: () => void): () => void
-
-  /**
-   * Calls `listener` when clients may have failed over (architecture.md, Outages): the process was paused or busy, or
-   * the replica lags, or it `isCutOff` from every quorum or from its disk. Directly afterwards, the open writes of
-   * remote clients end as unknown. The listener must not throw. Returns a function that unsubscribes.
-   */
-  onOutage(listener: (isCutOff: boolean) => void): () => void
 }
 
 /** All that the public class `Replica` needs of a member or a follower. It documents the methods. */

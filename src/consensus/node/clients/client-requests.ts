@@ -87,7 +87,7 @@ interface Availability {
  * 2. `Turns` sends the responses in a turn, within the budget: `Responses.run`, `Reads.run`, `StaleReads.run`. If
  * the epoch ends first, its successor takes over the request.
  * 3. `ResponseMetrics` counts the response.
- * 4. The front end's `respond` encodes it. At the end of the turn (`Requests.onTurn`), the servers flush their output.
+ * 4. The front end's `respond` encodes it. At the end of the turn (`ReplicaEvents.turn`), the servers flush.
  */
 export class ClientRequests {
   readonly responses = new ResponseMetrics()

@@ -42,7 +42,7 @@ export interface FollowerReport {
   readonly name: string
   /** The highest cluster version that it supports. */
   readonly known: ClusterVersion
-  /** See `Requests.ageMs`. */
+  /** See `Progress.ageMs`. */
   readonly ageMs: number | null
   /** Whether it has watchers, which may fail over to the member. */
   readonly isWatched: boolean

@@ -144,13 +144,13 @@ export class NoticeExchange implements TurnPart {
     return true
   }
 
-  /** See `Requests.lastNotice`. */
+  /** See `NoticeProgress.last`. */
   get last(): NoticeId | null {
     const { start, last } = this.#own
     return start === 0 || last === 0 ? null : { origin: (this.#host as NoticeHost).id, start, number: last }
   }
 
-  /** See `Requests.hasNotice`. */
+  /** See `NoticeProgress.has`. */
   has({ origin, start, number }: NoticeId): boolean {
     const host = this.#host
     if (host === null || origin === host.id || rowOf(host.members, origin) < 0) return true
@@ -158,7 +158,7 @@ export class NoticeExchange implements TurnPart {
     return log !== undefined && (log.start === start ? log.last >= number : log.start > start)
   }
 
-  /** See `Requests.hasLastNotice`. */
+  /** See `NoticeProgress.hasLast`. */
   hasLast(origin: number): boolean {
     return (this.#logs.get(origin)?.nextStart ?? 0) > 0
   }

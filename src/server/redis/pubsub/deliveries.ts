@@ -89,7 +89,7 @@ export class Deliveries implements MessageListener {
   }
 
   published({ kind, channel, payload, lane, after }: LoggedMessage): void {
-    const [session, instance] = [this.#lanes.get(lane), this.#replica.executing]
+    const [session, instance] = [this.#lanes.get(lane), this.#replica.progress.executing]
     if (session !== undefined) session.lastInstance = instance
     this.#noteBegun(instance)
     const message = { kind, channel, payload, about: channel, from: after?.origin ?? OWN, isLogged: true }
@@ -121,11 +121,11 @@ export class Deliveries implements MessageListener {
     if (instance === null) return this.#channels.publish(message)
     this.#releaseAwaited()
     if (!this.#channels.mayReceive(message)) return 0
-    if (!this.#replica.hasExecuted(instance)) this.#add(this.#awaited, instance, message, null)
+    if (!this.#replica.progress.hasExecuted(instance)) this.#add(this.#awaited, instance, message, null)
     else if (this.#executed.has(keyOf(instance))) this.#add(this.#executed, instance, message, null)
     else return this.#channels.publish(message)
     // Until the replica is ready, a checkpoint may include the instance.
-    this.#noteBegun(this.isLive ? this.#replica.executing : instance)
+    this.#noteBegun(this.isLive ? this.#replica.progress.executing : instance)
     return this.#channels.receivers(message.kind, message.channel)
   }
 
@@ -185,7 +185,7 @@ export class Deliveries implements MessageListener {
   #releaseAwaited(): void {
     for (const key of this.#begun) {
       const batch = this.#awaited.get(key) as Batch
-      if (!this.#replica.hasExecuted(batch.instance)) continue
+      if (!this.#replica.progress.hasExecuted(batch.instance)) continue
       this.#begun.delete(key)
       this.#awaited.delete(key)
       this.#bytes -= BATCH_BYTES
@@ -199,7 +199,7 @@ export class Deliveries implements MessageListener {
   #deliverBatch(batch: Batch): boolean {
     while (batch.delivered < batch.messages.length) {
       const { message, after } = batch.messages[batch.delivered] as Batch['messages'][number]
-      const isEarly = after !== null && !this.#replica.hasNotice(after) && this.#channels.mayReceive(message)
+      const isEarly = after !== null && !this.#replica.notices.has(after) && this.#channels.mayReceive(message)
       if (isEarly && this.#hold(batch.sinceMs + MAX_HOLD_MS - this.#runtime.now())) return false
       batch.delivered++
       this.#bytes -= bytesOf(message)

@@ -10,7 +10,7 @@ const GONE_MS = 30_000
 const CHECK_MS = 2000
 
 interface SilentMembersPort {
-  readonly replica: Pick<Requests, 'members' | 'hasLastNotice'>
+  readonly replica: Pick<Requests, 'members' | 'notices'>
   readonly runtime: Runtime
   readonly channels: Pick<Channels, 'isEmpty'>
   /** The ids of the other members that have a Redis port. */
@@ -61,7 +61,7 @@ export class SilentMembers {
     let asks = false
     for (const { id, up } of replica.members().members) {
       const silentMs = this.#silentMs.get(id) ?? 0
-      if (up || !others.includes(id) || replica.hasLastNotice(id)) this.#silentMs.delete(id)
+      if (up || !others.includes(id) || replica.notices.hasLast(id)) this.#silentMs.delete(id)
       else if (silentMs <= GONE_MS) {
         this.#silentMs.set(id, silentMs + CHECK_MS)
         if (silentMs === GONE_MS) this.#lost(id)

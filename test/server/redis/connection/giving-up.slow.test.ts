@@ -228,7 +228,7 @@ test('writes go on between reads that each stall the replica', () =>
 
 /** Resolves with the time from the next outage of a site until each connection has closed, in ms. */
 async function closingTimes({ sleep }: Sites, site: Site, connections: readonly SiteConnection[]): Promise<number[]> {
-  await new Promise((resolve) => site.port.replica.onOutage(resolve))
+  await new Promise((resolve) => site.port.replica.events.outage.add(resolve))
   const sinceMs = site.process.now()
   const closingTime = async (connection: SiteConnection) => {
     while (connection.isOpen) await sleep(5)

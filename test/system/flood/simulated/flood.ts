@@ -210,7 +210,7 @@ export async function runWave({ sites, sleep }: Sites, plans: readonly CrowdPlan
   const areAbove = sites.map(watchBudget)
   const lags = sites.map((site) => new LagWitness(site, sites))
   let giveUps = 0
-  for (const { servers } of sites) servers.replica.onOutage(() => giveUps++)
+  for (const { servers } of sites) servers.replica.events.outage.add(() => giveUps++)
   const start = (plan: CrowdPlan, thinkMs = 0) => {
     const crowd = new SimulatedCrowd(sites[plan.replica] as Site, plan, thinkMs)
     crowd.onDropped = () => {

@@ -48,8 +48,8 @@ export class Servers {
     this.replica = replica
     this.#run = run
     this.webSockets = new ClientWebSockets(replica, new Accounts(replica, null, logger), logger, runtime)
-    replica.onTurn(() => this.webSockets.flush())
-    replica.onOutage(() => this.webSockets.close())
+    replica.events.turn.add(() => this.webSockets.flush())
+    replica.events.outage.add(() => this.webSockets.close())
     const options = { ...redis, host: '127.0.0.1', port: 6379, advertise: address, secret: null, logger }
     this.redis = localKeys(replica) === null ? null : new RedisPort(replica, options, runtime)
     this.redis?.start()

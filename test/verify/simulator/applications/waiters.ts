@@ -214,7 +214,7 @@ export class Waiters implements Scenario {
       Object.assign(follower, { machine: withoutUsers(follower.machine) })
       const runtime = runtimeOf(host.process, host.random)
       const webSockets = new ClientWebSockets(follower, new Accounts(follower, null, SILENT), SILENT, runtime)
-      follower.onTurn(() => webSockets.flush())
+      follower.events.turn.add(() => webSockets.flush())
       this.#follower = { run, webSockets }
     }
     const { run, webSockets } = this.#follower

@@ -70,7 +70,7 @@ export class Freshness implements TurnPart {
     this.#elapsed = countingSuspensions(options.clock)
   }
 
-  /** See `Requests.ageMs`. */
+  /** See `Progress.ageMs`. */
   get ageMs(): number | null {
     return this.#fresh === null ? null : withMargin(this.#elapsed() - this.#fresh.elapsedMs)
   }
