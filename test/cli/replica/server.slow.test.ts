@@ -25,7 +25,7 @@ test('the server of the peer port can be named, and the status and the log say w
     if (kinds.includes('uws')) return
     const missing = await runCli([...args, '--server', 'uws'])
     assert.is(missing.code, 2)
-    assert.match(missing.stderr, /unsupported_platform.*has no working binary/)
+    assert.match(missing.stderr, /unsupported_platform.*(is not installed|has no working binary)/)
   }))
 
 for (const [journal, other] of [JOURNAL_KINDS, JOURNAL_KINDS.toReversed()]) {

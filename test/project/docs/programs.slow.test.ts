@@ -27,6 +27,7 @@ function typed(text: string): string {
     .replace('function ledger()', "function ledger(): import('epaxos').StateMachine")
     .replace('function counter(version)', "function counter(version: number): import('epaxos').StateMachine")
     .replace('const send = (command)', 'const send = (command: number)')
+    .replace('const lookUp = async (key)', 'const lookUp = async (key: string)')
     .replace('const commands = {', "const commands: import('epaxos').JsonCommands = {")
     .replace('const keys = (seat) =>', 'const keys = (seat: string) =>')
     .replace('const CALLS =', 'const CALLS: [name: any, ...args: any[]][] =')
