@@ -2,31 +2,35 @@
  * From format 18 on, the main connection of a link carries each small frame as the differences of its messages from the
  * previous ones of their types. The heartbeats of an idle member differ only in their clocks.
  *
- * A message is split into its head, of which only the changed 32-bit words are sent, and its tail:
+ * A message is split into its head, of which only the changed 32-bit words are sent, and its tail. A plan lists those
+ * words, and each is sent as its increase modulo 2³²:
  *
  * ```
  * frame:    [u32 checksum of the sealed frame] message+ [u8 0, if the length would be a multiple of 4]
- * message:  [u8 type][u8 words in the head][u8 changed words] ([u8 position][u32 word])* [tail]
+ * message:  [u8 type][u8 bytes in the plan; 0 repeats the last plan of the type][plan] [u8 or u32 increase]* [tail]
+ * plan:     [u8 words in the head] [u8 2 × distance from the word before, or from word 0; + 1 for a u32]*
  * ```
  *
  * The first word of the head is the size of the message. The epoch is that of the handshake. A sealed frame has a
  * multiple of 4 bytes, which distinguishes the two forms.
  */
-import { readU32 } from '../../core/base/bytes.ts'
+import { equalBytes, readU32 } from '../../core/base/bytes.ts'
 import { Slab } from '../../core/base/slab.ts'
 import type { Membership } from '../../core/protocol/membership.ts'
 import { MessageType } from '../../core/protocol/messages.ts'
 
 const FIRST_FORMAT = 18
 
-/** Longer frames are sent as they are. Each position in a message then fits in a byte. */
+/** Longer frames are sent as they are. The size of a head and of a plan then fits in a byte. */
 const MAX_WORDS = 256
 
 /** The checksum and the epoch of a sealed frame. */
 const SEAL_WORDS = 2
 
-const HEADER_BYTES = 3
-const CHANGE_BYTES = 5
+const HEADER_BYTES = 2
+
+/** A plan bridges a longer distance with an unchanged word. */
+const MAX_DISTANCE = 127
 
 /** The positions in a message, as `Writer` lays it out: the offset of its body, its type, and the body's vtable. */
 const BODY_AT = 6
@@ -37,14 +41,20 @@ const VTABLE_AT = 8
 const words = new Int32Array(MAX_WORDS)
 const wordBytes = new Uint8Array(words.buffer)
 
-/** The short frame that is being written. It is longest if each message has one word. */
-const short = new DataView(new ArrayBuffer(MAX_WORDS * (HEADER_BYTES + CHANGE_BYTES)))
+/** The short frame that is being written. It is longest if each message has one word, which takes 8 bytes. */
+const short = new DataView(new ArrayBuffer(MAX_WORDS * 8))
 const shortBytes = new Uint8Array(short.buffer)
 
-/** By position, 1 for the words of the current head that are sent even if they have not changed. */
+/** By position, 1 for the words of the current head that are sent in full, whether they have changed or not. */
 const isForced = new Uint8Array(MAX_WORDS)
 
 const results = new Slab()
+
+/** The head and the plan of the last message of one type. */
+interface Base {
+  readonly head: Int32Array
+  plan: Uint8Array
+}
 
 /** Returns one end of a new connection; null if the cluster version of its dialler has no differences. */
 export function differencesIn(dialler: Pick<Membership, 'epoch' | 'clusterVersion'>): Differences | null {
@@ -54,8 +64,8 @@ export function differencesIn(dialler: Pick<Membership, 'epoch' | 'clusterVersio
 /** One end of a connection: it either shortens or expands frames. */
 export class Differences {
   readonly #epoch: number
-  /** The last head of each type of message; zeros at first. */
-  readonly #bases: Int32Array[] = []
+  /** By type of message. At first, a head consists of zeros. */
+  readonly #bases: Base[] = []
 
   constructor(epoch: number) {
     this.#epoch = epoch
@@ -84,19 +94,20 @@ export class Differences {
     const length = lengthOf(words[start] as number)
     const type = length > TYPE_AT ? (words[start + TYPE_AT] as number) & 0xff : 0
     const base = this.#baseOf(type)
-    const head = Math.min(Math.max(planHead(type, start, base) || 1, 1), length)
-    let to = from + HEADER_BYTES
-    for (let at = 0; at < head; at++) {
-      const word = words[start + at] as number
-      if (word === base[at] && isForced[at] === 0) continue
-      base[at] = word
-      shortBytes[to] = at
-      short.setInt32(to + 1, word, true)
-      to += CHANGE_BYTES
-    }
+    const head = Math.min(Math.max(splitHead(type, start, base.head) || 1, 1), length)
+    const planAt = from + HEADER_BYTES
+    let to = writePlan(start, head, base.head, planAt)
+    if (equalBytes(shortBytes, planAt, to, base.plan, 0, base.plan.length)) to = planAt
+    else base.plan = shortBytes.slice(planAt, to)
     shortBytes[from] = type
-    shortBytes[from + 1] = head
-    shortBytes[from + 2] = (to - from - HEADER_BYTES) / CHANGE_BYTES
+    shortBytes[from + 1] = to - planAt
+    for (let step = 1, at = 0; step < base.plan.length; step++) {
+      at += (base.plan[step] as number) >> 1
+      // What follows a single byte overwrites the other three.
+      short.setInt32(to, (words[start + at] as number) - (base.head[at] as number), true)
+      base.head[at] = words[start + at] as number
+      to += (base.plan[step] as number) & 1 ? 4 : 1
+    }
     for (let at = head; at < length; at++, to += 4) short.setInt32(to, words[start + at] as number, true)
     return to
   }
@@ -110,15 +121,19 @@ export class Differences {
     let [from, end] = [4, SEAL_WORDS]
     while (from + HEADER_BYTES <= bytes.length) {
       const base = this.#baseOf(bytes[from] as number)
-      const head = bytes[from + 1] as number
-      const tailAt = from + HEADER_BYTES + CHANGE_BYTES * (bytes[from + 2] as number)
-      if (head === 0 || tailAt > bytes.length) return bytes
-      for (from += HEADER_BYTES; from < tailAt; from += CHANGE_BYTES) {
-        base[bytes[from] as number] = readU32(bytes, from + 1)
+      const planAt = from + HEADER_BYTES
+      from = planAt + (bytes[from + 1] as number)
+      if (from > planAt) base.plan = new Uint8Array(bytes.subarray(planAt, from))
+      for (let step = 1, at = 0; step < base.plan.length; step++) {
+        at += (base.plan[step] as number) >> 1
+        const isWhole = (base.plan[step] as number) & 1
+        base.head[at] = (base.head[at] as number) + (isWhole ? readU32(bytes, from) : (bytes[from] as number))
+        from += isWhole ? 4 : 1
       }
-      const length = lengthOf(base[0] as number)
-      if (head > length || end + length > MAX_WORDS || from + 4 * (length - head) > bytes.length) return bytes
-      for (let at = 0; at < head; at++) words[end++] = base[at] as number
+      const [head, length] = [base.plan[0] ?? 0, lengthOf(base.head[0] as number)]
+      const isValid = head > 0 && head <= length && end + length <= MAX_WORDS
+      if (!isValid || from + 4 * (length - head) > bytes.length) return bytes
+      for (let at = 0; at < head; at++) words[end++] = base.head[at] as number
       for (let at = head; at < length; at++, from += 4) words[end++] = readU32(bytes, from)
     }
     if (end === SEAL_WORDS || bytes.length - from > 1) return bytes
@@ -127,8 +142,8 @@ export class Differences {
     return results.copy(wordBytes.subarray(0, 4 * end))
   }
 
-  #baseOf(type: number): Int32Array {
-    this.#bases[type] ??= new Int32Array(MAX_WORDS)
+  #baseOf(type: number): Base {
+    this.#bases[type] ??= { head: new Int32Array(MAX_WORDS), plan: new Uint8Array(0) }
     return this.#bases[type]
   }
 }
@@ -136,6 +151,18 @@ export class Differences {
 /** The words of a message that begins with this size, in bytes. */
 function lengthOf(size: number): number {
   return 1 + (size >>> 2)
+}
+
+/** Writes the plan of the message at word `start` to byte `to` of the short frame, and returns where it ends there. */
+function writePlan(start: number, head: number, base: Int32Array, to: number): number {
+  shortBytes[to++] = head
+  for (let at = 0, last = 0; at < head; at++) {
+    const increase = ((words[start + at] as number) - (base[at] as number)) >>> 0
+    if (increase === 0 && isForced[at] === 0 && at - last < MAX_DISTANCE) continue
+    shortBytes[to++] = 2 * (at - last) + (increase > 0xff ? 1 : (isForced[at] as number))
+    last = at
+  }
+  return to
 }
 
 /**
@@ -148,7 +175,7 @@ function lengthOf(size: number): number {
  *
  * The numbers are the ids of fields in schemas/peer.fbs.
  */
-function planHead(type: number, start: number, base: Int32Array): number {
+function splitHead(type: number, start: number, base: Int32Array): number {
   // Other optional fields move the vectors, so any word could be compared with data.
   isForced.fill(words[start + VTABLE_AT] === base[VTABLE_AT] ? 0 : 1)
   switch (type) {

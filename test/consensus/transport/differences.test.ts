@@ -68,8 +68,46 @@ test('frames of other epochs and of any other content arrive too', () => {
 
 test('an idle heartbeat takes its checksum, a header and three clocks', () => {
   const sender = new Differences(0)
-  const [, ...sizes] = [0, 1, 2, 3].map((beat) => sender.shorten(sealed([idleHeartbeat(beat)])).length)
-  assert.equal(sizes, [22, 22, 22])
+  const [, , ...sizes] = [0, 1, 2, 3].map((beat) => sender.shorten(sealed([idleHeartbeat(beat)])).length)
+  assert.equal(sizes, [18, 18])
+})
+
+test('the Commit of the next slot takes its checksum, a header, one byte and its dependencies', () => {
+  const sender = new Differences(0)
+  const commit = (slot: number) => ({ ...sample(MessageType.commit), slot, batch: null }) as AnyMessage
+  const [, , ...sizes] = [253, 254, 255, 256, 257].map((slot) => sender.shorten(sealed([commit(slot)])).length)
+  assert.equal(sizes, [27, 27, 27])
+})
+
+/** The heartbeats of 16 members in which a word far behind all other changes rises by these amounts, or falls. */
+function farChanges(): Uint8Array[] {
+  const first = { ...(message(new Random(1), MessageType.heartbeat, 16) as Heartbeat), transfers: [] }
+  let sum = 2 ** 32 - 300
+  return [0, 0, 1, 255, 256, -1, -256, 2 ** 31, 0].map((increase) => {
+    sum += increase
+    return sealed([{ ...first, sums: first.sums.with(15, sum) }])
+  })
+}
+
+test('a word arrives whatever its change, and however far it is from other changes', () => {
+  const [sender, receiver] = [new Differences(0), new Differences(0)]
+  for (const frame of farChanges()) {
+    const short = sender.shorten(frame)
+    assert.is.not(short, frame)
+    assert.equal(receiver.expand(short), frame)
+  }
+})
+
+test('the longest short frames arrive', () => {
+  const oneWord = new Uint8Array(MAX_BYTES).map((_, at) => (at >= 8 && at % 4 === 0 ? (at >> 2) % 4 : 0))
+  const changed = new Uint8Array(MAX_BYTES).fill(0xa5, 12)
+  new DataView(changed.buffer).setUint32(8, MAX_BYTES - 12, true)
+  changed[36] = MessageType.acceptOk
+  for (const frame of [oneWord, changed]) {
+    const short = new Differences(0).shorten(frame)
+    assert.ok(short.length > MAX_BYTES)
+    assert.equal(new Differences(0).expand(short), frame)
+  }
 })
 
 test('results stay intact while later frames are shortened and expanded', () => {
@@ -145,14 +183,15 @@ test('malformed differences fail the checksum, and never expand beyond a small f
 })
 
 test('a repeated head, a huge size and a long input are refused', () => {
-  const head = (words: number, size: number[]) => [15, words, 1, 0, ...size]
-  const repeated = (times: number) => [...head(101, [144, 1, 0, 0]), ...Array(times).fill([15, 101, 0]).flat()]
+  const head = (words: number, size: number[]) => [15, 2, words, 1, ...size]
+  const repeated = (times: number) => [...head(101, [144, 1, 0, 0]), ...Array(times).fill([15, 1, 101]).flat()]
   const expanded = (messages: number[]) => {
     const short = Uint8Array.of(0, 0, 0, 0, ...messages)
     const frame = new Differences(0).expand(short)
     return frame === short ? 'refused' : frame.length
   }
   assert.is(expanded(repeated(1)), 8 + 2 * 404)
+  assert.is(expanded([15, 0, 0, 0, 0]), 'refused')
   for (const times of [2, 601, 10_001]) assert.is(expanded(repeated(times)), 'refused')
   for (const size of [
     [252, 255, 255, 255],
@@ -165,12 +204,19 @@ test('a repeated head, a huge size and a long input are refused', () => {
 
 test('short frames are the same in all binaries with this format version, and absent below 18', () => {
   for (const clusterVersion of VERSIONS) {
-    const sender = differencesIn({ epoch: 0, clusterVersion })
-    assert.is(sender === null, clusterVersion.format < 18)
-    if (sender === null) continue
-    const frames = [...framesOf(new Random(1), 200), ...conversation(new Random(1)).map((one) => sealed([one]))]
-    const shorts = frames.map((frame) => sender.shorten(frame))
-    assertPinned('differences', clusterVersion, [digested(['frames', () => shorts])])
+    const connect = () => differencesIn({ epoch: 0, clusterVersion })
+    assert.is(connect() === null, clusterVersion.format < 18)
+    if (connect() === null) continue
+    const shortened = (frames: readonly Uint8Array[], sender: Differences) => frames.map((one) => sender.shorten(one))
+    const pin = (name: string, frames: readonly Uint8Array[]) =>
+      digested([name, () => shortened(frames, connect() as Differences)])
+    // Each type has its own digest, so that a type of a later format changes none.
+    const ofTypes = messageTypes.map(([name, type]) => {
+      const frames = Array.from({ length: 50 }, (_, at) => sealed([sample(type, at % 20), sample(type, at % 3)]))
+      return pin(name, frames)
+    })
+    const conversed = Array.from(conversation(new Random(1)), (one) => sealed([one]))
+    assertPinned('differences', clusterVersion, [...ofTypes, pin('conversation', conversed), pin('far', farChanges())])
   }
 })
 

@@ -176,9 +176,7 @@ export const FORMATS: readonly Mutant[] = [
   }),
   {
     name: 'differences omit a word whose lowest byte is unchanged',
-    patches: [
-      { file: 'consensus/transport/differences.ts', from: 'word === base[at]', to: '(word ^ base[at]) % 256 === 0' },
-    ],
+    patches: [{ file: 'consensus/transport/differences.ts', from: 'increase === 0', to: 'increase % 256 === 0' }],
     detector: { by: 'simulator' },
   },
   ...OLDER_FORMAT,
