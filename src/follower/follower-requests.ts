@@ -3,7 +3,6 @@ import { decodeToken } from '../consensus/codec/token.ts'
 import type { Budget } from '../consensus/execution/batch-execution.ts'
 import { GroupReader } from '../consensus/execution/group-reader.ts'
 import { GROUP_COUNT_AT } from '../consensus/execution/groups.ts'
-import { isWatch } from '../consensus/execution/watch.ts'
 import type { NotReady } from '../consensus/node/base/not-ready.ts'
 import {
   ANY_REQUESTER,
@@ -15,10 +14,9 @@ import {
 } from '../consensus/node/base/requests.ts'
 import type { PartOptions } from '../consensus/node/base/turn-part.ts'
 import { turnBudget } from '../consensus/node/checkpoints/slices.ts'
-import { ResponseMetrics } from '../consensus/node/clients/client-requests.ts'
-import { ReadRoutes, startsWithQuery, withoutBound } from '../consensus/node/clients/read-routes.ts'
+import { ReadRoutes, startsWithQuery } from '../consensus/node/clients/read-routes.ts'
 import type { OwnedRead } from '../consensus/node/clients/reads/read-groups.ts'
-import { withRepeats } from '../consensus/node/clients/reads/repeats.ts'
+import { RequestEntry } from '../consensus/node/clients/request-entry.ts'
 import { Expiries } from '../consensus/node/clients/time/expiries.ts'
 import { ListingExpiries } from '../consensus/node/clients/time/listing-expiries.ts'
 import { readU32 } from '../core/base/bytes.ts'
@@ -45,8 +43,7 @@ export interface FollowerRequestsOptions extends Pick<PartOptions, Shared> {
 const NO_VOTE: NotReady = { kind: 'waiting', text: 'a follower proposes nothing' }
 
 /** Routes the requests of a follower's clients: to the parts that serve local reads on a member, or to the relay. */
-export class FollowerRequests {
-  readonly responses = new ResponseMetrics()
+export class FollowerRequests extends RequestEntry {
   /** When a client last watched, in ms. */
   watchedMs = Number.NEGATIVE_INFINITY
   readonly #options: FollowerRequestsOptions
@@ -58,8 +55,10 @@ export class FollowerRequests {
   #waiting: { readonly read: OwnedRead; readonly epoch: number; readonly slots: Vector }[] = []
 
   constructor(options: FollowerRequestsOptions) {
-    const { replicator } = options
+    super()
+    const { replicator, machine } = options
     this.#options = options
+    this.repeatsReads = machine.keyspace?.repeatsReads === true
     this.#budget = turnBudget(options)
     const proposals = {
       submit: (group: Uint8Array, _: number, respond: Respond, requester = ANY_REQUESTER) =>
@@ -101,24 +100,12 @@ export class FollowerRequests {
     return this.#options.replicator.state as FollowerState
   }
 
-  /** See `Requests.read`; a write has the mode `log`. */
-  route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
-    const isWatching = isWatch(group)
-    const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
-    const charge = requester.account?.flow.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
-    const counted = this.responses.counted(respond, charge)
-    if (typeof mode !== 'number' || isWatching) return this.#admit(group, mode, counted, min, requester, isWatching)
-    const { notReadable, machine, arm } = this.#options
-    const repeating = machine.keyspace?.repeatsReads ? withRepeats(counted, requester, this.#repeat) : counted
-    if (notReadable() === null && this.#routes.submitWithin(group, mode, repeating, requester)) return arm()
-    const [instead, reader] = withoutBound(requester)
-    this.#admit(group, instead, counted, '', reader, false)
+  protected submitWithin(group: Uint8Array, maxAgeMs: number, respond: Respond, requester: Requester): boolean {
+    this.#options.arm()
+    return this.#options.notReadable() === null && this.#routes.submitWithin(group, maxAgeMs, respond, requester)
   }
 
-  readonly #repeat = (group: Uint8Array, respond: Respond, requester: Requester): void =>
-    this.#admit(group, 'log', respond, '', requester, false)
-
-  #admit(
+  protected admit(
     group: Uint8Array,
     mode: ReadMode,
     counted: Respond,

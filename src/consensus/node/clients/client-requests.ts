@@ -1,19 +1,14 @@
-import { readU32 } from '../../../core/base/bytes.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import type { Clock } from '../../base/clock.ts'
 import { encodeToken, readToken } from '../../codec/token.ts'
 import type { Executor } from '../../execution/executor.ts'
-import { encodeGroup, GROUP_COUNT_AT } from '../../execution/groups.ts'
+import { encodeGroup } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { limitsWithin, SESSION_LIMITS } from '../../execution/sweep.ts'
 import { isWatch } from '../../execution/watch.ts'
-import { DurationHistogram } from '../../metrics/durations.ts'
-import type { Metrics } from '../../metrics/metrics.ts'
-import { realClock } from '../base/clock.ts'
 import { canPropose, DISK_FULL, type NotReady } from '../base/not-ready.ts'
 import {
-  ANY_REQUESTER,
   type Consistency,
   type EpochInstance,
   type GroupResponse,
@@ -26,12 +21,12 @@ import {
   type Stream,
 } from '../base/requests.ts'
 import type { ChangeWait } from './change-wait.ts'
-import { type ReadRoutes, startsWithQuery, withoutBound } from './read-routes.ts'
+import { type ReadRoutes, startsWithQuery } from './read-routes.ts'
 import type { Freshness } from './reads/freshness.ts'
 import { probedLate } from './reads/read-groups.ts'
 import type { Reads } from './reads/reads.ts'
-import { withRepeats } from './reads/repeats.ts'
 import type { StaleReads } from './reads/stale-reads.ts'
+import { RequestEntry } from './request-entry.ts'
 import type { AgreedTime } from './time/agreed-time.ts'
 import type { Expiries } from './time/expiries.ts'
 import type { TimeHold } from './time/time-hold.ts'
@@ -89,8 +84,7 @@ interface Availability {
  * 3. `ResponseMetrics` counts the response.
  * 4. The front end's `respond` encodes it. At the end of the turn (`ReplicaEvents.turn`), the servers flush.
  */
-export class ClientRequests {
-  readonly responses = new ResponseMetrics()
+export class ClientRequests extends RequestEntry {
   readonly #replica: Availability
   readonly #clock: Clock
   readonly #change: ChangeWait
@@ -103,10 +97,9 @@ export class ClientRequests {
     },
   )
   #serving: ServingParts | null = null
-  /** See `KeyspaceSupport.repeatsReads`. */
-  #repeatsReads = false
 
   constructor(replica: Availability, clock: Clock, change: ChangeWait) {
+    super()
     this.#replica = replica
     this.#clock = clock
     this.#change = change
@@ -115,7 +108,7 @@ export class ClientRequests {
   /** Routes requests to the member of a new epoch from now on. */
   begin(serving: ServingParts): void {
     this.#serving = serving
-    this.#repeatsReads = serving.options.machine.keyspace?.repeatsReads === true
+    this.repeatsReads = serving.options.machine.keyspace?.repeatsReads === true
   }
 
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void {
@@ -130,28 +123,12 @@ export class ClientRequests {
     return this.#serving !== null && this.#serving.core.peers.floorMs > 0
   }
 
-  /** Routes every request, including a write, which has the mode `log`. */
-  route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
-    const isWatching = isWatch(group)
-    // A watch costs nothing while it waits, so it is charged only for its results.
-    const commands = isWatching ? 0 : Math.min(readU32(group, GROUP_COUNT_AT), group.length)
-    const charge = requester.account?.flow.submitted(isWatching ? 0 : group.length, commands, mode !== 'log')
-    const counted = this.responses.counted(respond, charge)
-    const mayRepeat = this.#repeatsReads && !isWatching && mode !== 'stale'
-    this.#admit(
-      group,
-      mode,
-      mayRepeat ? withRepeats(counted, requester, this.#repeat) : counted,
-      min,
-      requester,
-      isWatching,
-    )
+  protected submitWithin(group: Uint8Array, maxAgeMs: number, respond: Respond, requester: Requester): boolean {
+    if (this.#whyNot('min') !== null) return false
+    return (this.#serving as ServingParts).routes.submitWithin(group, maxAgeMs, respond, requester)
   }
 
-  readonly #repeat = (group: Uint8Array, respond: Respond, requester: Requester): void =>
-    this.#admit(group, 'log', respond, '', requester, false)
-
-  #admit(
+  protected admit(
     group: Uint8Array,
     mode: ReadMode,
     counted: Respond,
@@ -159,11 +136,6 @@ export class ClientRequests {
     requester: Requester,
     isWatching: boolean,
   ): void {
-    if (typeof mode === 'number' && !isWatching) {
-      if (this.#whyNot('min') === null && this.#serving?.routes.submitWithin(group, mode, counted, requester)) return
-      const [instead, reader] = withoutBound(requester)
-      return this.#admit(group, instead, counted, '', reader, false)
-    }
     const consistency = mode === 'log' || mode === 'stale' || mode === 'min' ? mode : 'linearizable'
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     if (this.#change.sinceMs > Number.NEGATIVE_INFINITY && this.#change.holds(requester.account)) {
@@ -200,7 +172,7 @@ export class ClientRequests {
     const held = { sinceMs: this.#clock.now(), ...requester }
     this.#change.wait((refusal) => {
       if (refusal !== null) respond(notReadyRefusal(refusal))
-      else this.#admit(copy, mode, probedLate(respond), min, held, isWatch(copy))
+      else this.admit(copy, mode, probedLate(respond), min, held, isWatch(copy))
     }, requester.account)
   }
 
@@ -293,39 +265,4 @@ export class ClientRequests {
  */
 function mayWait(mode: ReadMode, { origin }: Requester, isWatching: boolean): boolean {
   return origin === undefined && (isWatching || (mode !== 'stale' && mode !== 'min'))
-}
-
-/** Counts responses by outcome, and measures the latency of those that are done. */
-export class ResponseMetrics {
-  readonly #durations = new DurationHistogram()
-  #done = 0
-  // Counters start at 0, so that a rate query sees their first increment.
-  readonly #refused = new Map<string, number>([
-    ['busy', 0],
-    ['not_ready', 0],
-    ['disk_full', 0],
-    ['memory_full', 0],
-  ])
-  readonly #unknown = new Map<string, number>([['timeout', 0]])
-
-  /** @param charge is called with the size of the results, or with 0 if there are none */
-  counted(respond: Respond, charge?: (resultBytes: number) => void): Respond {
-    const sinceMs = realClock.now()
-    return (response) => {
-      charge?.(response.outcome === 'done' ? response.results.length : 0)
-      if (response.outcome === 'done') {
-        this.#done++
-        this.#durations.add(realClock.now() - sinceMs)
-      } else {
-        const counts = response.outcome === 'refused' ? this.#refused : this.#unknown
-        counts.set(response.code, (counts.get(response.code) ?? 0) + 1)
-      }
-      respond(response)
-    }
-  }
-
-  get metrics(): Pick<Metrics, 'done' | 'refused' | 'unknown' | 'responseMs'> {
-    const [refused, unknown] = [Object.fromEntries(this.#refused), Object.fromEntries(this.#unknown)]
-    return { done: this.#done, refused, unknown, responseMs: this.#durations }
-  }
 }

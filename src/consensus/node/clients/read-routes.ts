@@ -96,7 +96,7 @@ export class ReadRoutes {
 
   /**
    * Serves a group with a bound from the local state, which must be readable, or refuses it. Returns false if it does
-   * neither: the caller then admits the group again, as {@link withoutBound} says.
+   * neither: the caller then admits the group without its bound.
    */
   submitWithin(group: Uint8Array, maxAgeMs: number, respond: Respond, requester: Requester): boolean {
     const { machine, freshness, expiries, time, lagMs, notReady, arm } = this.#options
@@ -144,11 +144,6 @@ export class ReadRoutes {
 function assertOnlyReads(group: Uint8Array, machine: StateMachine): void {
   if (prepareGroup(Uint8Array.from(group), machine, new FootprintBuilder(), null).writeCommands > 0)
     throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: send this command with call or propose')
-}
-
-/** The mode and the requester of a group with a bound that the local state cannot serve. It must still not write. */
-export function withoutBound(requester: Requester): readonly [NamedMode, Requester] {
-  return [requester.isOrdered === true ? 'ordered' : 'linearizable', { ...requester, onlyReads: true }]
 }
 
 /** Whether the group starts with a query. If so, it must contain only queries. */
