@@ -302,10 +302,9 @@ export class PlanGroup {
     isOutage: () => boolean,
   ): Generator<void, FollowUp | null> {
     const isBegun = this.plans[0]?.isBegun === true
-    const error =
-      response === null || response.outcome === 'done'
-        ? ''
-        : notDone(isBegun ? { ...response, outcome: 'unknown' } : response)
+    // Reads have no effect. Those beside a write share its error, or clients would resend the write along with them.
+    const outcome = isBegun || (this.writes && response?.outcome === 'unknown') ? 'unknown' : 'refused'
+    const error = response === null || response.outcome === 'done' ? '' : notDone({ ...response, outcome })
     const lateMs = (response?.outcome === 'refused' ? response.lateMs : undefined) ?? Number.POSITIVE_INFINITY
     const results = response?.outcome === 'done' ? new ResultReader(response.results) : null
     for (let at = 0, executed = 0; at < this.plans.length; at++) {

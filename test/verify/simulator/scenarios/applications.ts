@@ -59,6 +59,20 @@ export const BOUNDED_READS: Scenario = {
   ],
 }
 
+const BOUNDED_INSTALL: Scenario = {
+  name: 'reads have a bound, while a member that was cut off loads a checkpoint',
+  options: running(
+    { scenarios: ['bounded', 'followers'], library: 1, thinkMs: 60, delayMs: 0.1 },
+    {
+      durationMs: 4000,
+      loadMs: 200,
+      checkpoints: { minBytes: 100, sliceBytes: 1 << 20, bytesPerMs: 1000, longFactor: 0 },
+      faults: [isolate(700, 2, 1500)],
+    },
+  ),
+  reaches: ['states released', 'checkpoints installed', 'reads with a bound at a member: local'],
+}
+
 export const WATCH_AND_LEARNER: Scenario = {
   name: 'transactions contend while a learner joins',
   options: running(
@@ -147,7 +161,6 @@ export const APPLICATIONS: readonly Scenario[] = [
     ),
     reaches: [
       'Redis commands in order',
-      'Redis error UNKNOWN',
       'Redis error LOADING',
       'library writes in order',
       'library connections lost with requests in flight',
@@ -196,6 +209,7 @@ export const APPLICATIONS: readonly Scenario[] = [
     reaches: ['EXEC done under WATCH', 'EXEC aborted by WATCH', 'named scripts on a hash tag', 'Redis error NOSCRIPT'],
   },
   BOUNDED_READS,
+  BOUNDED_INSTALL,
   WATCH_AND_LEARNER,
   {
     name: 'applications lack the agreed time, because one replica is cut off and another has a wrong clock',
