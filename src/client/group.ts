@@ -11,6 +11,8 @@ export interface RequestMode {
   readonly min: string
   /** The bound of a linearizable read: see `ReadOptions.maxAgeMs`. */
   readonly maxAgeMs?: number
+  /** Marks a read that the caller has not vouched for. If it has a bound and does write, it must be refused. */
+  readonly mayWrite?: boolean
   /** Marks a query (`Queries` in execution/machine.ts). Queries never share a group with other commands. */
   readonly query?: true
   /** Marks a transaction. It may need the log, and would take the reads of one key in its group along. */
@@ -60,6 +62,8 @@ export class RequestGroup {
   lateAt: Connection | null = null
   /** Why the group was last refused. */
   refusal: { readonly code: ErrorCode; readonly message: string } | null = null
+  /** Whether it has a bound, and is not yet known to only read. */
+  mayWrite: boolean
   settled = false
 
   /** @param bytes by default a group of the commands */
@@ -77,6 +81,7 @@ export class RequestGroup {
     // They were issued at about the same time.
     const [{ mode, order, deadlineMs }] = entries as readonly [PendingCommand]
     this.mode = mode
+    this.mayWrite = mode.maxAgeMs !== undefined && entries.some((entry) => entry.mode.mayWrite)
     this.order = order
     this.deadlineMs = deadlineMs
   }

@@ -41,6 +41,7 @@ const MAX_WINDOW = 1 << 19
 
 const NO_COMMAND = new Uint8Array(0)
 
+const STALE: RequestMode = { consistency: 'stale', min: '' }
 const TRANSACTION: RequestMode = { consistency: 'linearizable', min: '', transaction: true }
 
 const TICK_MS = 50
@@ -380,8 +381,10 @@ export class Pipeline {
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      const asked = { ...group.mode, tokens: true, ordered: group.session !== null }
-      connection.send(group.bytes, (response) => this.#onResponse(group, connection, response), asked)
+      // A bound of 0 is not sent, nor any to release 0.7.0, so a write would run. A stale read refuses it first.
+      const isCheck = group.mayWrite && !(group.mode.maxAgeMs && connection.hasBounds)
+      const asked = isCheck ? STALE : { ...group.mode, tokens: true, ordered: group.session !== null }
+      connection.send(group.bytes, (response) => this.#onResponse(group, connection, response, isCheck), asked)
     }
   }
 
@@ -419,10 +422,13 @@ export class Pipeline {
     return true
   }
 
-  #onResponse(group: RequestGroup, connection: Connection, response: ConnectionResponse): void {
+  #onResponse(group: RequestGroup, connection: Connection, response: ConnectionResponse, isCheck: boolean): void {
     group.connection = null
     if (!group.settled) {
-      if (response.outcome === 'done') {
+      if (response.outcome === 'done' && isCheck) {
+        group.mayWrite = false
+        this.#wait(group)
+      } else if (response.outcome === 'done') {
         this.#tokens.record(connection, response.token, group.mode.min)
         this.ageMs = response.ageMs
         this.#onDone(group, response.results)

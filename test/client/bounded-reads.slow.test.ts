@@ -1,3 +1,4 @@
+import { getEventListeners } from 'node:events'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Client } from '../../src/client/client.ts'
@@ -138,8 +139,27 @@ test('invalid bounds, and bounds on writes, are refused', async () => {
     for (const maxAgeMs of [0, 1, 60_000])
       await rejects(store.callLocal('add' as 'other', ['k', 'k'], { maxAgeMs }), 'bad_command')
   }
-  for (const maxAgeMs of [1, 60_000]) await rejects(db.execute(putCommand('k', '1'), { maxAgeMs }), 'bad_command')
+  for (const maxAgeMs of [0, 1, 60_000]) {
+    const [write, read] = [putCommand('k', '1'), getCommand('k')].map((command) => db.execute(command, { maxAgeMs }))
+    await rejects(write as Promise<unknown>, 'bad_command')
+    await read
+  }
   assert.is(await db.get('k'), null)
+})
+
+test('settle ends when the signal of its view aborts', async () => {
+  await using cluster = await testCluster({ machine })
+  await using db = await connect(cluster.replica(0))
+  for (const store of [db, cluster.replica(0)]) {
+    const controller = new AbortController()
+    const view = store.withSignal(controller.signal)
+    await view.settle(10)
+    assert.is(getEventListeners(controller.signal, 'abort').length, 0)
+    const settled = view.settle(1000)
+    controller.abort()
+    await rejects(settled, 'aborted')
+    await rejects(view.settle(0), 'aborted')
+  }
 })
 
 test('set() takes no value for the options of its handle', async () => {
@@ -319,6 +339,8 @@ test('a replica with client protocol 9 gets no bound: it reads linearizably, and
       await warmUp(db, sleep)
       assert.equal(await routeOf(site, () => db.callLocal('other', ['n', 'n'], BOUND)), [1, 'remote'])
       await rejects(db.callLocal('add' as 'other', ['n', 'n'], BOUND), 'bad_command')
+      await rejects(db.execute(putCommand('n', '2'), BOUND), 'bad_command')
+      assert.equal((await routeOf(site, () => db.execute(getCommand('n'), BOUND)))[1], 'remote')
       assert.equal([await db.get('n'), [...bounds], watch.ageMs], ['1', [0], Number.POSITIVE_INFINITY])
       watch.close()
     },

@@ -1,7 +1,9 @@
 // What replicas, followers and clients need to bound the age of a state (docs/consistency.md, Bounded staleness).
 
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
-import { type Clock, pause } from './clock.ts'
+import { abortedBy, firstAborted, onAbort, type Signals } from './abort.ts'
+import type { Clock } from './clock.ts'
+import type { Runtime } from './runtime.ts'
 
 /** A time daemon may slew a clock by 10 %, which no process can detect, and a clock drifts by 0.1 %. */
 const DRIFT = 0.101
@@ -70,8 +72,20 @@ export function assertMaxAge(
   if (consistency !== undefined || token !== undefined) throw invalid('cannot be combined with consistency or token')
 }
 
-/** Resolves when at least this bound has passed, even on a fast clock. Rejects like {@link assertMaxAge}. */
-export async function settle(clock: Pick<Clock, 'after'>, maxAgeMs: number): Promise<void> {
+/**
+ * Resolves when at least this bound has passed, even on a fast clock. Rejects like {@link assertMaxAge}, or with code
+ * `aborted`.
+ */
+export async function settle(runtime: Pick<Runtime, 'after'>, maxAgeMs: number, signals: Signals): Promise<void> {
   assertMaxAge(maxAgeMs)
-  await pause(clock, Math.ceil(withMargin(maxAgeMs)))
+  if (firstAborted(signals) === undefined) {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    const timer = runtime.after(Math.ceil(withMargin(maxAgeMs)), resolve)
+    const stopListening = onAbort(signals, () => resolve())
+    await promise
+    timer.cancel()
+    stopListening()
+  }
+  const aborted = firstAborted(signals)
+  if (aborted !== undefined) throw abortedBy(aborted, 'refused')
 }

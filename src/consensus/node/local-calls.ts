@@ -46,8 +46,8 @@ export type ProposeOptions = Abortable & (GroupOptions | { readonly [Name in key
 /** The methods that `withSignal` keeps. */
 export type Calls<Of> = Pick<Of, Extract<keyof Of, CallName>>
 
-type CallName =
-  'propose' | 'query' | 'withSignal' | 'call' | 'callLocal' | 'put' | 'get' | 'delete' | 'increment' | 'transaction'
+type CallName = 'propose' | 'query' | 'settle' | 'withSignal' | StoreCallName
+type StoreCallName = 'call' | 'callLocal' | 'put' | 'get' | 'delete' | 'increment' | 'transaction'
 
 const LINEARIZABLE = { mode: 'linearizable', token: '' } as const
 

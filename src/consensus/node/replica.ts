@@ -47,6 +47,7 @@ const SECURITY_MS = 5000
 
 const CALLS = Symbol('calls')
 const SIGNALS = Symbol('signals')
+const RUNTIME = Symbol('runtime')
 
 const NO_OPTIONS = {}
 
@@ -54,7 +55,6 @@ const NO_OPTIONS = {}
 export class Replica<Machine extends StateMachine = AnyMachine> {
   readonly #options: ResolvedOptions
   readonly #clock: Clock
-  readonly #runtime: Pick<Clock, 'after'>
   readonly #security: Security
   readonly #service: Service
   // A view from `withSignal` inherits from its replica, so calls must not use private fields.
@@ -62,6 +62,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   private readonly [CALLS]: LocalCalls
   /** @internal */
   private readonly [SIGNALS]: Signals = NO_SIGNALS
+  /** @internal */
+  private readonly [RUNTIME]: AnyParts['runtime']
   #stopTimers: () => void = () => {}
   #starting: Promise<void> | null = null
   #closing: Promise<void> | null = null
@@ -93,7 +95,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   protected constructor(parts: AnyParts, follow?: (parts: FollowerParts, failed: (error: Error) => void) => Service) {
     const { options, security, clock } = parts
     this.#clock = clock
-    this.#runtime = parts.runtime
+    this[RUNTIME] = parts.runtime
     this.#options = options
     this.#security = security
     const failed = (error: Error) => {
@@ -254,10 +256,11 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
 
   /**
    * Call this after a write was acknowledged. Once it resolves, every read that begins with this `maxAgeMs` or less
-   * sees the write, on any replica. It only waits, about 11 % longer than the bound. Rejects with `bad_command`.
+   * sees the write, on any replica. It only waits, about 11 % longer than the bound. Rejects with `bad_command` or
+   * `aborted`.
    */
   settle(maxAgeMs: number): Promise<void> {
-    return settle(this.#runtime, maxAgeMs)
+    return settle(this[RUNTIME], maxAgeMs, this[SIGNALS])
   }
 
   /**
