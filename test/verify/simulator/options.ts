@@ -177,7 +177,7 @@ export interface Options {
   readonly conforms?: boolean
 }
 
-/** Several times as much as a replica writes between two checks of the free space, which are 200 ms apart. */
+/** Several times as much as a journal grows between two checks of the free space. */
 const SPACE_LIMITS: SpaceLimits = { nearlyFullBytes: 160 << 10, fullBytes: 128 << 10 }
 
 /** Returns a separate random stream for each purpose, so that draws from one leave the others unchanged. */

@@ -347,6 +347,11 @@ export class ReplicaRun {
     return this.member?.atRest ?? false
   }
 
+  /** The bytes of the journal that are not durable. */
+  get unwrittenBytes(): number {
+    return this.#journal.bytes - this.#journal.fileBytes
+  }
+
   /** Delivers the operating system's result of a disk query, once the process runs. */
   #respondLater(response: () => void): void {
     const { time } = this.#world

@@ -28,6 +28,9 @@ export interface ReplicaOptions {
   readonly line?: number | null
 }
 
+/** The pause before a journal retries a write that found no space, as in storage/file-journal.ts. */
+const RETRY_MS = 200
+
 /** The end state of a replica whose disk is permanently lost. */
 const LOST = 'its disk is lost'
 
@@ -407,7 +410,7 @@ export class SimulatedReplica {
     const { initialMembers } = this.#world
     const initialMember = this.id < initialMembers.members.length ? { id: this.id, members: initialMembers } : null
     return new Directory({ incarnation, initialMember }, (directory) => ({
-      disk: new MemoryDisk(this.#diskOptions(directory)),
+      disk: new MemoryDisk(this.#journalOptions(directory)),
       checkpoints: new MemoryCheckpoints(this.#diskOptions(directory)),
     }))
   }
@@ -420,7 +423,7 @@ export class SimulatedReplica {
   #copyOf(original: Directory): Directory {
     const { disk, checkpoints } = original
     return new Directory(original.of, (directory) => ({
-      disk: disk.copy(this.#diskOptions(directory)),
+      disk: disk.copy(this.#journalOptions(directory)),
       checkpoints: checkpoints.copy(this.#diskOptions(directory)),
     })).inherit(original)
   }
@@ -430,6 +433,22 @@ export class SimulatedReplica {
       schedule: (written) => this.#write(directory(), written),
       free: () => directory().space.free,
     }
+  }
+
+  /**
+   * Like a real journal, this one retries while another process has taken the space: the reserve cannot cover a
+   * checkpoint that was begun before. A replica that overruns a volume by itself still stops, and fails the run.
+   */
+  #journalOptions(directory: () => Directory): MemoryDiskOptions {
+    const { time, counters } = this.#world
+    const schedule = (written: () => void): void =>
+      this.#write(directory(), () => {
+        const { space, run } = directory()
+        if (!space.isTaken || run === null || run.unwrittenBytes <= space.free) return written()
+        counters.add('disks: journal writes retried')
+        time.after(RETRY_MS, () => schedule(written))
+      })
+    return { ...this.#diskOptions(directory), schedule }
   }
 
   #write({ run }: Directory, written: () => void): void {

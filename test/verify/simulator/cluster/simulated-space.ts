@@ -21,6 +21,11 @@ export class DiskSpace {
     return this.#capacity - this.#used()
   }
 
+  /** Whether another process has taken space; see {@link leave}. */
+  get isTaken(): boolean {
+    return this.#capacity < this.totalBytes
+  }
+
   resize(totalBytes: number): void {
     this.totalBytes = this.#capacity = totalBytes
   }

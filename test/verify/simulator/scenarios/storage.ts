@@ -75,6 +75,14 @@ export const STORAGE: readonly Scenario[] = [
     reaches: ['refused: disk_full', 'disks: full', 'disks: space', ...injected('shortDisk')],
   },
   {
+    name: 'a disk loses its whole reserve between two checks',
+    options: scripted({
+      durationMs: 1200,
+      faults: [{ atMs: 500, kind: 'shortDisk', replica: 0, leavesBytes: 0, forMs: 500 }],
+    }),
+    reaches: ['disks: journal writes retried'],
+  },
+  {
     name: 'replicas start on an empty directory, on copies, and from another cluster',
     options: scripted({
       durationMs: 7000,
