@@ -58,6 +58,9 @@ const EARLY_MS = 200
  */
 const DRIFT = 0.101
 
+/** One release in this many is no handover: a client of 0.7.0 whose entry has expired can only take a free lock. */
+const FREED_EVERY = 16
+
 export const MAX_TTL_MS = 86_400_000
 
 /** The keys of a lock or election. The last segment names the role of the key, so no two names share a key. */
@@ -241,7 +244,7 @@ export class Lease {
 
   /** Takes the lock for the next waiter, if that still waits right behind this holder and accepts it. */
   async #handOver(): Promise<void> {
-    if (this.#next === '') return
+    if (this.#next === '' || this.token % FREED_EVERY === 0) return
     const { store, keys, id, value } = this.#claim
     const [next, ttlMs] = this.#next.split(' ') as [string, string]
     const handover = {

@@ -13,6 +13,9 @@ const MIN_CHECK_MS = 100
 /** The first check comes after this time, so that a short wait needs no quorum read. */
 const FIRST_CHECK_MS = 500
 
+/** At a free lock, even a short wait gives later waiters this long to record that they are behind it. */
+const PLACING_MS = 1000
+
 /** The maximum delay of a timer. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
@@ -98,8 +101,11 @@ export class Waiter {
     const mayWait = waitMs !== 0
     let stopRenewals: (() => void) | undefined
     let limit: Timer | undefined
+    const since = new Elapsed(runtime)
+    const limitWait = (minMs: number) => {
+      if (waitMs !== undefined) limit = runtime.after(Math.max(waitMs - since.ms, minMs), () => this.giveUp(this.#held))
+    }
     try {
-      const since = new Elapsed(runtime)
       const state = [keys.last, keys.tickets, keys.holder]
       const joining = [this.#stay(keys.last, id), this.#stay(this.#mine, ''), { increment: keys.tickets }]
       const response = store.transaction({
@@ -126,9 +132,13 @@ export class Waiter {
       if (!this.#isFirst) this.#renewEntry(this.#request === null ? [] : [this.#stay(this.#request, `${id} ${ttlMs}`)])
       this.throwIfGivenUp()
       stopRenewals = runtime.every(ttlMs / 3, () => this.#renew())
-      if (mayBeFree) this.#isFirst = [...(await this.#list()).keys()].every((other) => other === id)
+      if (mayBeFree) {
+        limitWait(PLACING_MS)
+        this.#isFirst = (await this.#findAhead()) === '' && !this.#isDequeued
+        limit?.cancel()
+      }
       let acquisition = mayBeFree && this.#isFirst ? await this.#takeNext(null) : null
-      if (waitMs !== undefined) limit = runtime.after(Math.max(waitMs - since.ms, 0), () => this.giveUp(this.#held))
+      limitWait(0)
       for (let wasDequeued = false; acquisition === null && !wasDequeued;) {
         const mayHold = await this.#awaitTurn()
         wasDequeued = mayHold && this.#isDequeued

@@ -186,6 +186,64 @@ test('a short wait gets a free lock, although its last waiters have left their c
   assert.equal(await queue.keys(), ['token'])
 })
 
+for (const waits of [
+  [1, 1],
+  [1, 1, 1],
+  [1, 0],
+  [0, 1],
+  [0, 0],
+  [1, 5000],
+]) {
+  test(`one of simultaneous calls gets a free lock that has a count of tickets: waitMs ${waits}`, async () => {
+    await using queue = await open()
+    await queue.db.put('locks/x/tickets', '2')
+    const all = await Promise.all(waits.map((waitMs) => queue.join({ waitMs })))
+    const first = waits.includes(1) ? waits.indexOf(1) : 0
+    assert.equal(
+      all.flatMap(({ lease }, at) => (lease?.held ? at : [])),
+      [first],
+    )
+  })
+}
+
+test('a short wait neither overtakes the first waiter at a free lock, nor waits for its TTL', async () => {
+  await using queue = await open()
+  const { cluster, db, join } = queue
+  const { start, store } = slowToWatch(db)
+  const [holder, slow, ...leavers] = [await join(), await join({ store, ttlMs: 60_000 }), await join(), await join()]
+  for (const { stop } of leavers) stop.abort()
+  await queue.assertOrder(holder)
+  assert.is(await db.get('locks/x/last'), null)
+  const short = await join({ waitMs: 1 })
+  await cluster.advance(1000)
+  assert.is(short.error, 'held')
+  start()
+  await cluster.advance(MOMENT_MS)
+  await queue.assertOrder(slow)
+})
+
+test('handovers do not starve a client of 0.7.0 that has lost its entry, and waits for a free lock', async () => {
+  await using queue = await open()
+  const { cluster, db, join } = queue
+  let [holder, waiter] = await queue.pair()
+  const watch = db.watch('locks/x/holder')
+  await watch.ready
+  let chances = 0
+  const counting = (async () => {
+    for await (const { type } of watch) if (type === 'delete') chances++
+  })()
+  for (let turn = 0; turn < 32; turn++) {
+    const next = await join()
+    await queue.assertOrder(holder)
+    ;[holder, waiter] = [waiter, next]
+  }
+  await cluster.advance(MOMENT_MS)
+  watch.close()
+  await counting
+  assert.is(chances, 2)
+  await queue.assertOrder(holder, waiter)
+})
+
 test('a lock whose holder is empty counts as held', async () => {
   await using queue = await open()
   await queue.db.put('locks/x/holder', '')
