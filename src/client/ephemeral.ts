@@ -7,7 +7,7 @@ import { utf8 } from '../store/encoding/calls.ts'
 import { failureOf, ResultOutcome, readTransactionResult } from '../store/encoding/command-results.ts'
 import { type Condition, type Operation, putCommand, sequenceCommand } from '../store/encoding/commands.ts'
 import { expireCommand } from '../store/encoding/string-commands.ts'
-import { Elapsed, free, type LeaseKeys, type LeaseStore, taking } from './lease.ts'
+import { Elapsed, free, type LeaseKeys, type LeaseStore, MAX_TTL_MS, taking } from './lease.ts'
 import { keepRenewing } from './renewals.ts'
 
 export interface EphemeralOptions {
@@ -27,8 +27,8 @@ export interface Registration extends Required<EphemeralOptions> {
   readonly key: string
   readonly value: Uint8Array
   /**
-   * The holder has the id of the owner, and expires with the key. The token outlasts both, so that after an outage only
-   * the latest owner puts the key back.
+   * The holder has the id of the owner. The token outlasts it, so that after an outage only the latest owner puts the
+   * key back. A token without a holder may be deleted as unused, so after an earlier owner the holder lasts a day.
    */
   readonly keys: LeaseKeys
   readonly id: string
@@ -48,6 +48,7 @@ export class Ephemeral {
   #token = 0
   /** The value of the holder key: the id, followed by the token once the key of the token is missing. */
   #holder: string
+  #holderTtlMs = MAX_TTL_MS
   #isMissing = false
   #released: Promise<void> | null = null
   #stopRenewals = () => {}
@@ -64,7 +65,12 @@ export class Ephemeral {
   async start(view: LeaseStore): Promise<void> {
     const { runtime, keys, id, ttlMs } = this.#registration
     const since = new Elapsed(runtime)
-    const { results } = await view.transaction({ then: [...taking(keys, id, ttlMs), this.#put] })
+    const { succeeded: isFirstOwner, results } = await view.transaction({
+      if: [{ key: keys.token, absent: true }],
+      then: [...taking(keys, id, ttlMs), this.#put],
+      else: [...taking(keys, id, this.#holderTtlMs), this.#put],
+    })
+    if (isFirstOwner) this.#holderTtlMs = ttlMs
     this.#token = (results[0] as { number: number }).number
     if (this.#released === null) this.#stopRenewals = keepRenewing(runtime, ttlMs, since.ms, () => this.#renew())
   }
@@ -99,8 +105,9 @@ export class Ephemeral {
 
   async #renew(): Promise<void> {
     const { store, keys, key, ttlMs, onRestored } = this.#registration
+    const holding = putCommand(keys.holder, this.#holder, this.#holderTtlMs)
     // In a sequence, a new TTL of a key that has one wakes no watch.
-    const renewal = [putCommand(keys.holder, this.#holder, ttlMs), expireCommand(key, { inMs: ttlMs }, 'some')]
+    const renewal = [holding, expireCommand(key, { inMs: ttlMs }, 'some')]
     const { outcome, results } = readTransactionResult(await store.execute(sequenceCommand(renewal, this.#isMine)))
     const failure = failureOf(outcome)
     if (failure !== null) throw failure
@@ -113,7 +120,7 @@ export class Ephemeral {
 
   /** Puts the key back, unless another client has taken it. Resolves with whether it did. */
   async #restore(): Promise<boolean> {
-    const { store, keys, id, key, value, ttlMs } = this.#registration
+    const { store, keys, id, key, value } = this.#registration
     const names = [keys.holder, keys.token, key]
     const read = await store
       .transaction({ then: names.map((get) => ({ get })) })
@@ -121,7 +128,7 @@ export class Ephemeral {
     const seen = (read?.results ?? []).map((result) => (result as { value: Uint8Array | null }).value)
     const [holder, token, present] = seen
     const [owner, ownersToken] = holder ? utf8(holder).split(' ') : []
-    // The token of a key that has expired may have been deleted as unused. Then an older owner can put the key back.
+    // Once the holder has expired, the token may be deleted as unused. Then an older owner can put the key back.
     const isOverruled = !token && Number(ownersToken) < this.#token
     const isLatest = holder ? owner === id || isOverruled : !token || Number(utf8(token)) === this.#token
     const isReplaced = present && !isOverruled && !equalBytes(present, 0, present.length, value, 0, value.length)
@@ -131,7 +138,7 @@ export class Ephemeral {
     if (!token) this.#holder = `${id} ${this.#token}`
     const { succeeded } = await store.transaction({
       if: names.map((name, at) => conditionOf(name, seen[at] ?? null)),
-      then: [{ put: keys.holder, value: this.#holder, ttlMs }, this.#put],
+      then: [{ put: keys.holder, value: this.#holder, ttlMs: this.#holderTtlMs }, this.#put],
     })
     return succeeded
   }

@@ -10,8 +10,8 @@ const test = suite('ephemeral keys')
 const ttlMs = 1000
 const KEY = 'svc/api/1'
 
-async function open() {
-  const cluster = await testCluster({ machine: () => new KeyValueStore(), seed: 1 })
+async function open(replicas = 3) {
+  const cluster = await testCluster({ machine: () => new KeyValueStore(), seed: 1, replicas })
   const [a, b, c] = (await Promise.all(cluster.replicas.map((replica) => connect(replica)))) as [Client, Client, Client]
   return { cluster, a, b, c, [Symbol.asyncDispose]: () => cluster.close() }
 }
@@ -81,7 +81,31 @@ test('after an expiry, only the newer owner puts the key back, even if the older
   assert.equal([await c.get(KEY), newer.signal.aborted, restored], ['newer', false, 1])
 })
 
-test('the newer owner also wins if the token was deleted as unused, and the older one returns first', async () => {
+test('the token of a key that was taken over is not deleted as unused during an outage', async () => {
+  await using all = await open(5)
+  const { cluster, a, b, c } = all
+  const own = `locks/${KEY}/ephemeral`
+  const older = await a.ephemeral(KEY, 'older', { ttlMs })
+  await cluster.partition([0])
+  const newer = await b.ephemeral(KEY, 'newer', { ttlMs })
+  await b.ephemeral('once', '', { ttlMs })
+  await cluster.advance(ttlMs)
+  await cluster.partition([0], [1])
+  await cluster.advance(2 * ttlMs)
+  // This is the command of a replica that has too many tokens.
+  await c.transaction({ if: [{ key: `${own}/holder`, absent: true }], then: [{ delete: `${own}/token` }] })
+  await cluster.partition([1])
+  await cluster.advance(3 * ttlMs)
+  assert.equal([await c.get(KEY), older.signal.aborted], [null, true])
+  assert.equal((await c.keys('locks/once/')).keys, ['locks/once/ephemeral/token'])
+  await cluster.heal()
+  await cluster.advance(3 * ttlMs)
+  assert.equal([await c.get(KEY), newer.signal.aborted], ['newer', false])
+  await newer.release()
+  assert.equal((await c.keys(own)).keys, [`${own}/token`])
+})
+
+test('the newer owner also wins if the token is gone all the same, and the older one returns first', async () => {
   await using all = await open()
   const { cluster, a, b, c } = all
   const older = await a.ephemeral(KEY, 'older', { ttlMs })
@@ -89,7 +113,7 @@ test('the newer owner also wins if the token was deleted as unused, and the olde
   const newer = await b.ephemeral(KEY, 'newer', { ttlMs })
   await cluster.partition([0], [1])
   await cluster.advance(2 * ttlMs)
-  const deleting = c.delete(`locks/${KEY}/ephemeral/token`)
+  const deleting = Promise.all(['holder', 'token'].map((role) => c.delete(`locks/${KEY}/ephemeral/${role}`)))
   await cluster.partition([1])
   await deleting
   // The older owner cannot know of the newer one now.
