@@ -49,7 +49,7 @@ export class ClientHandshake {
     this.#credentials = credentials
   }
 
-  /** Builds the hello for a challenge. Rejects with an `EpaxosError` if credentials are missing or unusable. */
+  /** Builds the hello for a challenge. Rejects with an `EpaxosError` if the credentials are unusable. */
   async hello(challenge: Challenge): Promise<Uint8Array> {
     const { secret, user, password = '', clusterId = '' } = this.#credentials
     const hello = { version: CLIENT_VERSION, clusterId }
@@ -61,11 +61,9 @@ export class ClientHandshake {
         proof: isFirst ? this.#nonce : await this.#prove(challenge, user, password),
       })
     }
-    if (!challenge.needsSecret) return encodeHello({ ...hello, proof: NO_PROOF })
+    // Without a secret that it needs, the replica refuses, and tells whether it belongs to another cluster.
+    if (!challenge.needsSecret || secret === undefined) return encodeHello({ ...hello, proof: NO_PROOF })
     const bytes = typeof secret === 'string' ? new TextEncoder().encode(secret) : secret
-    if (bytes === undefined) {
-      throw new EpaxosError(ErrorCode.unauthorized, 'authentication required: pass a secret, or a user and password')
-    }
     return encodeHello({ ...hello, proof: await proofOf(bytes, challenge.nonce) })
   }
 

@@ -4,6 +4,7 @@ import { type Client, type CommandError, Connection, connect } from '../../src/c
 import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
+import { addUser } from '../support/store/users.ts'
 import { TcpProxy } from '../support/tcp-proxy.ts'
 import { until, untilDone } from '../support/until.ts'
 
@@ -85,6 +86,25 @@ test('after a restore, all that waits fails, although one of the URLs stays dead
   await until(async () => (await rejection(client.put('k', 'v'))).code === 'foreign_cluster', 'a refused write')
   assert.is(restored.replica(0).status().counts.commands, 0)
   await restored.close()
+})
+
+test('a watch also fails if the restored cluster does not accept its credentials', async () => {
+  for (const credentials of [{}, { secret: 'the old secret' }, { user: 'ann', password: 'correct horse' }]) {
+    const first = await Replicas.open({
+      count: 1,
+      ...(Object.keys(credentials).length > 0 && { secret: 'the old secret' }),
+    })
+    if ('user' in credentials) await addUser(first.replica(0), 'ann', 'correct horse', 'read:k')
+    const clientPorts = [first.port(0)]
+    await using client = await connect(first.url(0), credentials)
+    const watch = client.watch('k', { signal: AbortSignal.timeout(20_000) })
+    await watch.ready
+    const failure = rejection(Array.fromAsync(watch))
+    await first.close()
+    const restored = await Replicas.open({ count: 1, clientPorts, secret: 'the new secret' })
+    const { code } = await failure.finally(() => restored.close())
+    assert.is(code, 'foreign_cluster')
+  }
 })
 
 test('a watch uses the URLs that its client has learned, and fails if they lead to a restored cluster', async () => {

@@ -376,18 +376,21 @@ export class ClientWebSockets {
     connection.needsEmptyValues = version === 8
     const loading = this.#replica.follower?.notReadable
     if (loading) return this.#refuse(connection, ErrorCode.notReady, loading.text)
+    // Before authentication, because a restored cluster may not accept the credentials of the old one.
+    if (clusterId !== '' && clusterId !== (this.#replica.clusterId ?? clusterId))
+      return this.#refuse(connection, ErrorCode.foreignCluster, 'this replica belongs to another cluster')
     if (user !== '') return this.#onUser(connection, hello)
     connection.mayFollow = connection.exchange === null
-    if (this.#accounts.isOpen) return this.#admit(connection, clusterId, this.#accounts.anonymous)
+    if (this.#accounts.isOpen) return this.#admit(connection, this.#accounts.anonymous)
     connection.stage = 'proving'
     const ofFollowers = this.#replica.follower ? [] : acceptedSecrets(this.#replica.security.followerSecrets)
     const secrets = [...ofFollowers, ...acceptedSecrets(this.#accounts.secrets)]
     const proving = secrets.map((secret) => proofOf(secret, connection.nonce))
     const expected = await this.#accounts.computed(Promise.all(proving))
     const proved = secrets[expected.findIndex((one) => proof.length === one.length && timingSafeEqual(proof, one))]
-    if (proved !== undefined && ofFollowers.includes(proved)) return this.#admitFollower(connection, clusterId, proved)
+    if (proved !== undefined && ofFollowers.includes(proved)) return this.#admitFollower(connection, proved)
     const principal = proved === undefined ? null : this.#accounts.administrator(proved)
-    if (principal !== null) this.#admit(connection, clusterId, principal)
+    if (principal !== null) this.#admit(connection, principal)
     else
       this.#refuse(
         connection,
@@ -396,18 +399,18 @@ export class ClientWebSockets {
       )
   }
 
-  #admitFollower(connection: ClientConnection, clusterId: string, secret: Uint8Array): void {
+  #admitFollower(connection: ClientConnection, secret: Uint8Array): void {
     const { followerSecrets } = this.#replica.security
     const check = () => {
       if (!acceptedSecrets(followerSecrets).includes(secret)) this.#drop(connection, 'follower secret was removed')
     }
-    this.#admit(connection, clusterId, FOLLOWER)
+    this.#admit(connection, FOLLOWER)
     if (connection.socket !== null) connection.unsubscribe = onSecretRemoved(followerSecrets, check)
     check()
   }
 
   /** A user's first hello carries a nonce; the second, after another challenge, carries the proof. */
-  async #onUser(connection: ClientConnection, { user, proof, clusterId }: Hello): Promise<void> {
+  async #onUser(connection: ClientConnection, { user, proof }: Hello): Promise<void> {
     const { exchange } = connection
     if (exchange === null) {
       if (proof.length !== NONCE_BYTES)
@@ -422,7 +425,7 @@ export class ClientWebSockets {
     const address = connection.socket?.remoteAddress ?? ''
     const proven = await this.#accounts.prove(exchange, proof, address, exchange.isRepeated)
     if (proven === null) this.#challengeUser(connection, user, exchange.clientNonce)
-    else this.#admit(connection, clusterId, proven.principal, proven.signature)
+    else this.#admit(connection, proven.principal, proven.signature)
   }
 
   #challengeUser(connection: ClientConnection, user: string, clientNonce: Uint8Array): void {
@@ -435,19 +438,13 @@ export class ClientWebSockets {
     socket.send(encodeChallenge({ nonce, needsSecret: true, salt, iterations }))
   }
 
-  /**
-   * @param expected the client's cluster id; empty if the client does not know one yet
-   * @param proof the server's SCRAM proof
-   */
-  #admit(connection: ClientConnection, expected: string, principal: Principal, proof?: Uint8Array): void {
+  /** @param proof the server's SCRAM proof */
+  #admit(connection: ClientConnection, principal: Principal, proof?: Uint8Array): void {
     if (connection.socket === null) return
     const { id, clusterId, notReady } = this.#replica
     if (id === null && this.#replica.follower === undefined)
       return this.#refuse(connection, ErrorCode.notReady, 'this replica has not joined a cluster yet')
     if (clusterId === null) return this.#refuse(connection, ErrorCode.notReady, 'the cluster is not bootstrapped yet')
-    if (expected !== '' && expected !== clusterId) {
-      return this.#refuse(connection, ErrorCode.foreignCluster, `this replica belongs to another cluster: ${clusterId}`)
-    }
     if (this.#replica.members().leaving) {
       return this.#refuse(connection, ErrorCode.notReady, notReady?.text ?? 'this replica was removed from the cluster')
     }
