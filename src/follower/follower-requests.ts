@@ -6,6 +6,7 @@ import { GROUP_COUNT_AT } from '../consensus/execution/groups.ts'
 import type { NotReady } from '../consensus/node/base/not-ready.ts'
 import {
   ANY_REQUESTER,
+  awaitsWrites,
   notReadyRefusal,
   type ReadMode,
   type Requester,
@@ -132,13 +133,13 @@ export class FollowerRequests extends RequestEntry {
 
   #forward(group: Uint8Array, mode: ReadMode, respond: Respond, requester: Requester): void {
     const { relay, refusal } = this.#options
-    const { login, stream, account } = requester
+    const { login, stream } = requester
     if (login === undefined) throw refusal('this request')
     // Only the log keeps the order of several reads for a remote client.
     const isQuorumRead = mode === 'linearizable' || (mode !== 'log' && readU32(group, GROUP_COUNT_AT) === 1)
     const consistency = isQuorumRead ? 'linearizable' : 'log'
     this.#group.reopen(group, 0)
-    const needsResults = mode === 'log' && account !== undefined && !this.#group.hasSession
+    const needsResults = mode === 'log' && awaitsWrites(requester) && !this.#group.hasSession
     relay.forward(group, { consistency, ordered: stream === 'session' }, login, respond, needsResults)
   }
 

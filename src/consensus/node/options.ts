@@ -94,8 +94,8 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> ext
    */
   readonly tls?: TlsFiles | false
   /**
-   * The time in ms after which a pending command fails with outcome `unknown`. Default 2000. A remote client's write
-   * without a session waits longer while the replica is ready.
+   * The time in ms after which a pending command fails with outcome `unknown`. Default 2000. A write without a
+   * session waits longer while the replica is ready.
    */
   readonly requestTimeoutMs?: number
   /**

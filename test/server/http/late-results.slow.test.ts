@@ -1,4 +1,5 @@
 import * as assert from 'uvu/assert'
+import { List } from '../../../src/client/collections.ts'
 import { Executor } from '../../../src/consensus/execution/executor.ts'
 import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import * as epaxos from '../../../src/index.ts'
@@ -43,6 +44,14 @@ test('HTTP responds with the element or the number, instead of 504', async () =>
   )
 })
 
+test('so do the calls of an embedded replica', async () => {
+  const replica = replicas.replica(0)
+  await ask(replicas.url(0), 'POST', '/list/tasks/push', '["a"]')
+  const tasks = new List({ execute: (command) => replica.propose(command) }, 'tasks')
+  const send = () => Promise.all([tasks.shift(), replica.increment('embedded')])
+  assert.equal(await withSlowExecution('embedded', 2, send), ['a', 1])
+})
+
 test('so does a follower', async () => {
   await ask(replicas.url(0), 'POST', '/list/mails/push', '["a"]')
   const follower = await epaxos.Replica.open({ ...options, machine: options.machine(), follow: [replicas.url(0)] })
@@ -51,6 +60,7 @@ test('so does a follower', async () => {
     await follower.ready()
     const shift = () => ask(`http://127.0.0.1:${web.port}`, 'POST', '/list/mails/shift', '')
     assert.is((await withSlowExecution('follower', 1, shift)).text, '"a"')
+    assert.is(await withSlowExecution('embedded-follower', 1, () => follower.increment('at the follower')), 1)
   } finally {
     await follower.close()
     await web.close()

@@ -84,14 +84,16 @@ export function whenSettled(response: GroupResponse, listener: Respond): void {
   else listener(response)
 }
 
+/** Whether its writes outside a session outlast the timeout at a ready replica: no retry could get their results. */
+export function awaitsWrites({ account, origin }: Requester): boolean {
+  return account !== undefined || origin === 'application'
+}
+
 /** What a front end tells the replica about the client that sent a group. */
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
-  /**
-   * The client's part of the memory budget. Its large replies are built in its turn, and not once it is closed. Its
-   * writes outside a session do not time out while the replica is ready, because no retry could get their results.
-   */
+  /** The client's part of the memory budget. Its large replies are built in its turn, and not once it is closed. */
   readonly account?: Account
   /** Whether the port undoes the group if the client gets no results, so that it may time out like a read. */
   readonly putsBack?: boolean

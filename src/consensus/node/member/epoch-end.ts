@@ -297,8 +297,8 @@ export class EpochEnd {
     watches.takeOver(carried.watches)
     const nowMs = options.clock.now()
     for (const { group, deadlineMs, waiters, requester } of carried.proposals) {
-      // No member notices a pause between two epochs, in which a remote client may have failed over.
-      const isOverdue = deadlineMs <= nowMs && requester.origin === undefined
+      // No member notices a pause between two epochs, in which a client may have failed over or given up.
+      const isOverdue = deadlineMs <= nowMs && requester.origin !== 'replica'
       for (const respond of waiters) {
         if (isOverdue) respond(OVERDUE)
         else retake(respond, () => proposals.submit(group, nowMs, respond, requester, deadlineMs, 'carried'))
