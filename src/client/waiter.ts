@@ -28,6 +28,8 @@ interface Queued {
   readonly ahead: string
   /** 0 if it has recorded none. */
   readonly ticket: number
+  /** Whether it has no ticket, and follows the holder or nobody: it is the first, or about to record its place. */
+  readonly isUnplaced: boolean
 }
 
 /**
@@ -215,10 +217,9 @@ export class Waiter {
       if (other === id) return this.#ticket
       return waiter === undefined ? Number.NaN : waiter.ticket || placeOf(waiter.ahead)
     }
-    // If that is not in the queue, the waiter either is the first, or will soon record another predecessor.
-    const isUnplaced = (waiter?: Queued) => waiter !== undefined && !waiter.ticket && !queue.has(waiter.ahead)
+    // If that has left, the waiter is passed over: it may wait for this one, and record so only with its next renewal.
     for (;;) {
-      const unplaced = listed.find((other) => isUnplaced(queue.get(other)))
+      const unplaced = listed.find((other) => queue.get(other)?.isUnplaced)
       if (unplaced === undefined || this.#isDequeued) break
       await this.#gone(keys.waiting(unplaced), (ahead) => ahead !== queue.get(unplaced)?.ahead)
       queue = await this.#list()
@@ -238,8 +239,11 @@ export class Waiter {
     for await (const { entries } of store.entryPages({ prefix, reverse: true, consistency: 'min' }))
       for (const { key, value } of entries) values.set(prefix + latin1(key, length, key.length), latin1(value))
     const ids = [...values.keys()].map((key) => key.slice(prefix.length)).filter((id) => /^[0-9a-f]{24}$/.test(id))
-    const ticketOf = (id: string) => Number(values.get(keys.ticket(id)) ?? 0)
-    return new Map(ids.map((id) => [id, { ahead: values.get(prefix + id) ?? '', ticket: ticketOf(id) }]))
+    const queued = (id: string): Queued => {
+      const [ahead, ticket] = [values.get(prefix + id) ?? '', Number(values.get(keys.ticket(id)) ?? 0)]
+      return { ahead, ticket, isUnplaced: ticket === 0 && (values.get(keys.holder) ?? '').startsWith(ahead) }
+    }
+    return new Map(ids.map((id) => [id, queued(id)]))
   }
 
   /** Deletes a count of tickets that has outlasted its waiters. Resolves with false if one still waits. */

@@ -271,16 +271,34 @@ test('a waiter whose entry has expired queues again, or else handovers would pas
   assert.equal(await queue.keys(), ['token'])
 })
 
-/** `o` records no ticket, like a client of 0.7.0. `x` gives up before the slow waiter `s` has read its entry. */
+/** It records no ticket, like a client of 0.7.0. */
+function withoutTickets(db: Client): Partial<LeaseStore> {
+  const isTicket = (operation: object) => 'put' in operation && /\/[#>]/.test(`${operation.put}`)
+  return { transaction: (sent) => db.transaction({ ...sent, then: (sent.then ?? []).filter((o) => !isTicket(o)) }) }
+}
+
+/** `x` gives up, and `o` names it as its predecessor until its next renewal. */
+for (const plan of ['xwxo', 'xwxoo', 'xwwxow', 'xwxoxo']) {
+  test(`no waiter waits for one without a ticket that is behind it: ${plan}`, async () => {
+    await using queue = await open()
+    const [live, leavers] = [[await queue.join()], [] as Contender[]]
+    for (const letter of plan) {
+      const store = letter === 'o' ? withoutTickets(queue.db) : {}
+      ;(letter === 'x' ? leavers : live).push(await queue.join({ store, ttlMs: 60_000 }))
+    }
+    for (const { stop } of leavers) stop.abort()
+    await queue.cluster.advance(MOMENT_MS)
+    await queue.assertOrder(...live)
+  })
+}
+
+/** `o` records no ticket. `x` gives up before the slow waiter `s` has read its entry. */
 for (const plan of ['ooxsw', 'wwooxso', 'owoxsoo', 'wxsxow']) {
   test(`waiters without tickets keep their places: ${plan}`, async () => {
     await using queue = await open()
     const { cluster, db, join } = queue
     const slow = slowToWatch(db)
-    const isTicket = (operation: object) => 'put' in operation && /\/[#>]/.test(`${operation.put}`)
-    const transaction = (sent: Transaction) =>
-      db.transaction({ ...sent, then: (sent.then ?? []).filter((o) => !isTicket(o)) })
-    const stores: Record<string, Partial<LeaseStore>> = { o: { transaction }, s: slow.store }
+    const stores: Record<string, Partial<LeaseStore>> = { o: withoutTickets(db), s: slow.store }
     const [live, leavers] = [[await join()], [] as Contender[]]
     for (const letter of plan) (letter === 'x' ? leavers : live).push(await join({ store: stores[letter] ?? {} }))
     for (const { stop } of leavers) stop.abort()
