@@ -303,7 +303,7 @@ export class PlanGroup {
   ): Generator<void, FollowUp | null> {
     const isBegun = this.plans[0]?.isBegun === true
     // Reads have no effect. Those beside a write share its error, or clients would resend the write along with them.
-    const outcome = isBegun || (this.writes && response?.outcome === 'unknown') ? 'unknown' : 'refused'
+    const outcome = isBegun || (response?.outcome === 'unknown' && this.writes) ? 'unknown' : 'refused'
     const error = response === null || response.outcome === 'done' ? '' : notDone({ ...response, outcome })
     const lateMs = (response?.outcome === 'refused' ? response.lateMs : undefined) ?? Number.POSITIVE_INFINITY
     const results = response?.outcome === 'done' ? new ResultReader(response.results) : null
