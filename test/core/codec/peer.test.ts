@@ -254,4 +254,12 @@ test('a message that is sealed while it is encoded has the bytes of its sealed f
   }
 })
 
+test('a heartbeat carries a wall clock after the year 2041', () => {
+  const heartbeat = message(new Random(seed), MessageType.heartbeat, 3)
+  for (const wallMs of [Math.ceil(2 ** 51 / 1000), Date.UTC(2100, 0) + 1, Math.floor(2 ** 53 / 1000)]) {
+    const sent = { ...heartbeat, wallMs }
+    assert.equal(decoded(frame([encodeMessage(sent)]), 3), [sent])
+  }
+})
+
 test.run()

@@ -105,10 +105,10 @@ export class Reader {
     return this.uint53At(this.#field(id, 8, name), name)
   }
 
-  /** Reads a time in µs and returns it in ms. The conversion is lossless below 2⁵¹ µs (71 years). */
+  /** Reads a time in µs and returns it in ms. From 2⁵¹ µs on, or the year 2041, only whole ms convert without loss. */
   ms(id: number, name: string): number {
     const us = this.uint53(id, name)
-    if (us >= 2 ** 51) throw tooHigh(name)
+    if (us >= 2 ** 51 && us % 1000 !== 0) throw tooHigh(name)
     return us / 1000
   }
 
