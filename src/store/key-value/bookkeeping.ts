@@ -53,8 +53,8 @@ const STAGGER_MS = 1000
 
 /** Its command also lowers the stamps of TTLs. Their state is in the snapshot of the keys, because backups need it. */
 function timesTable({ times, expired, stamps }: Keyspace): Table & Pick<Bookkeeping, 'isAhead'> {
-  const latestUs = ({ pastMs, latestMs } = stamps.state) =>
-    Math.max(times.latestUs, times.localUs, expired.latestUs, 1000 * pastMs, 1000 * latestMs)
+  const latestUs = () =>
+    Math.max(times.latestUs, times.localUs, expired.latestUs, 1000 * stamps.state.pastMs, 1000 * stamps.knownMs)
   const isAhead = (agreedMs: number | null): agreedMs is number =>
     agreedMs !== null && latestUs() > 1000 * (agreedMs + MAX_AHEAD_MS)
   return {
@@ -70,8 +70,7 @@ function timesTable({ times, expired, stamps }: Keyspace): Table & Pick<Bookkeep
     mark(time) {
       const agreedMs = time()
       if (!isAhead(agreedMs)) return [expired.latestUs]
-      const { era, latestMs } = stamps.state
-      const step = stamps.isTracked ? [era, Number(latestMs > agreedMs + MAX_AHEAD_MS)] : []
+      const step = stamps.isTracked ? [stamps.state.era, Number(stamps.knownMs > agreedMs + MAX_AHEAD_MS)] : []
       return [expired.latestUs, 1000 * agreedMs, ...step]
     },
     trim([expiredUs = 0, maxUs, era, isFirst]) {

@@ -60,6 +60,7 @@ export function* readKeyspace(keyspace: Keyspace, source: ChunkReader): Iterable
     const valueLength = source.u32()
     const expiresAt = hasExpiry ? source.u64() : 0
     const stampMs = hasStamp ? source.u64() : 0
+    keyspace.stamps.untrackedMs = Math.max(keyspace.stamps.untrackedMs, stampMs)
     const entry = source.view(keyLength + valueLength)
     if (isCollection) {
       const value = collections.recordOf(keyspace.collections, entry, keyLength, entry.length)

@@ -13,6 +13,14 @@ export class TtlStamps {
   isTracked = true
   /** Stamps of past eras count as at most `pastMs`. Commands only raise `latestMs`, the latest time of this era. */
   state = { era: 0, pastMs: 0, latestMs: 0 }
+  /** The latest stamp that this replica has restored, or has set in an earlier format. It is not part of the state. */
+  untrackedMs = 0
+
+  /** The latest time of this era that this replica knows of. No command may depend on it. */
+  get knownMs(): number {
+    const { era, latestMs } = this.state
+    return era === 0 && this.isTracked ? Math.max(latestMs, this.untrackedMs) : latestMs
+  }
 
   /** The time of a stamp, in ms since 1970; 0 for the stamp 0, which stands for none. */
   timeOf(stamp: number): number {
@@ -31,6 +39,7 @@ export class TtlStamps {
     const { state } = this
     // A stamp of the first era may come from an earlier format, which has not tracked it.
     if (this.isTracked) state.latestMs = Math.max(state.latestMs, sentMs, state.era === 0 ? stamp : 0)
+    else this.untrackedMs = Math.max(this.untrackedMs, sentMs)
     return this.later(state.era * ERA_SPAN_MS + sentMs, stamp)
   }
 
@@ -38,7 +47,8 @@ export class TtlStamps {
   lower(seen: number | undefined, isFirst: boolean, nowMs: number): void {
     const { era, pastMs, latestMs } = this.state
     if (seen !== era || !this.isTracked) return
-    if (isFirst) this.state = { era: (era % LAST_ERA) + 1, pastMs: Math.max(pastMs, latestMs), latestMs: 0 }
+    // The correct stamps of an earlier format are not after `nowMs`.
+    if (isFirst) this.state = { era: (era % LAST_ERA) + 1, pastMs: Math.max(pastMs, latestMs, nowMs), latestMs: 0 }
     // A renewal between the two commands keeps a stamp that is ahead, which must not fall below that renewal.
     else this.state.pastMs = Math.min(pastMs, Math.max(nowMs, latestMs))
   }

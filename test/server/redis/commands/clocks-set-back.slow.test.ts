@@ -124,7 +124,30 @@ test('a read-only cluster lowers its stamps too', () =>
     assert.ok(((await atOnce(cluster, redis, 'PTTL', 'k')) as number) > HOUR_MS)
   }))
 
-test('format 17 keeps the stamps, and after its upgrade a renewal has them lowered', () =>
+for (const [name, ttl] of Object.entries({
+  HSETEX: ['HSETEX', 'h', 'PX', 2000, 'FIELDS', 1, 'f', 1],
+  HPEXPIRE: ['HPEXPIRE', 'h', 2000, 'FIELDS', 1, 'f'],
+})) {
+  test(`${name} lasts as long as it says in a hash whose expired fields were not yet removed`, () =>
+    withCluster(async (cluster) => {
+      const { sites, sleep } = cluster
+      const redis = sites[0].redis()
+      const fields = Array.from({ length: 4500 }, (_, at) => [`f${at}`, 1]).flat()
+      await redis.call('HSET', 'h', 'f', 1, 'lasting', 1)
+      await redis.call('HSETEX', 'h', 'PX', 500, 'FIELDS', fields.length / 2, ...fields)
+      const expiries = sites.map(({ machine }) => Object.assign(machine.expiries, { due: () => [] }))
+      await sleep(1000)
+      assert.is(await redis.call('HLEN', 'h'), 2)
+      setBack(cluster)
+      for (const one of expiries) Reflect.deleteProperty(one, 'due')
+      await atOnce(cluster, redis, ...ttl)
+      assert.is(await redis.call('HLEN', 'h'), 2)
+      await sleep(2200)
+      assert.equal(await redis.call('HKEYS', 'h'), ['lasting'])
+    }))
+}
+
+test('format 17 keeps the stamps, and its upgrade lowers them before the first renewal', () =>
   withCluster(
     async (cluster) => {
       const { sites, sleep } = cluster
@@ -138,9 +161,6 @@ test('format 17 keeps the stamps, and after its upgrade a renewal has them lower
       await sleep(5000)
       assert.ok((await renewedMs()) > HOUR_MS)
       await sites[0].runner.change({ kind: 'upgrade' }, false)
-      await sleep(500)
-      await renewedMs()
-      await sleep(200)
       assert.ok(Math.abs((await renewedMs()) - 60_000) < 200)
     },
     { format: 17 },
@@ -182,6 +202,28 @@ function corrected(commands = 'set k 1 px 60000'): Store {
   store.say(commands)
   store.nowMs -= HOUR_MS
   return store
+}
+
+for (const source of ['its memory', 'a snapshot']) {
+  test(`an upgraded store lowers the stamps in ${source}, but none that a stalled renewal needs`, () => {
+    const store = new Store()
+    store.store.versioning.useVersion({ format: 17, machine: 0 })
+    store.say('set other 1 px 60000')
+    store.nowMs -= HOUR_MS
+    store.settle()
+    store.say('set k 1')
+    const renewal = store.send(['pexpire', 'k', '10000'])
+    store.nowMs += 9000
+    store.say('pexpire k 10000')
+    const upgraded = source === 'a snapshot' ? Object.assign(new Store(), { nowMs: store.nowMs }) : store
+    if (upgraded !== store) upgraded.store.restore(Array.from(store.store.snapshot(), (chunk) => chunk.slice()))
+    upgraded.store.versioning.useVersion({ format: 18, machine: 0 })
+    assert.is(upgraded.settle(), 1)
+    if (upgraded === store) renewal()
+    assert.is(upgraded.leftMs, 10_000)
+    upgraded.say('rename other k; pexpire k 1000')
+    assert.is(upgraded.leftMs, 1000)
+  })
 }
 
 for (const step of [0, 1, 2]) {
