@@ -24,6 +24,7 @@ import { Client as RedisClient } from '../../server/redis/compatibility/conversa
 import { STEP_COMMANDS } from '../../store/transaction-steps.ts'
 import { freePorts } from '../../support/ports.ts'
 import { rejects } from '../../support/throws.ts'
+import { assertFormat18 } from './stored-in-18.ts'
 import { assertTransactions } from './stored-transactions.ts'
 
 for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number)])) {
@@ -137,6 +138,11 @@ for (const format of new Set([OLDEST_FORMAT, ...Object.keys(RELEASES).map(Number
   if (format >= 17) {
     test('has the keys, the feed and the timers of its transactions', async () =>
       assertTransactions(await logIn('root', 'a password'), '{backup}'))
+  }
+
+  if (format >= 18) {
+    test('has its lowered stamps, its trimmed feed, its large value and its checked timers', async () =>
+      assertFormat18({ db: await logIn('root', 'a password'), redis, tag: '{backup}', hasCommands: true }))
   }
 
   test('has its cached script', async () => {

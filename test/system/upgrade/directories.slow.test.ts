@@ -11,6 +11,7 @@ import * as assert from 'uvu/assert'
 import { connect } from '../../../src/client/index.ts'
 import * as core from '../../../src/core/index.ts'
 import { FORMAT_VERSION, RELEASES } from '../../../src/core/protocol/cluster-version.ts'
+import { Client as RedisClient } from '../../server/redis/compatibility/conversation.ts'
 import { runCli, withFolder } from '../../support/cli.ts'
 import { requiring } from '../../support/requirements.ts'
 import { sideBySide } from '../../support/side-by-side.ts'
@@ -34,6 +35,7 @@ import {
 } from './directories.ts'
 import { Features } from './features.ts'
 import { RawNodes } from './raw-nodes.ts'
+import { assertFormat18 } from './stored-in-18.ts'
 import { assertTransactions } from './stored-transactions.ts'
 
 const test = sideBySide('the data directories that each release has written', 2)
@@ -116,6 +118,16 @@ async function assertStateOf17(cluster: LiveCluster, { isEmbedded }: StoredClust
   assert.is(await incrementInSession(cluster.url(0), 2), '2')
 }
 
+async function assertStateOf18(cluster: LiveCluster, { isEmbedded }: StoredCluster): Promise<void> {
+  await using db = await connect(cluster.url(0))
+  const redis = new RedisClient(cluster.redisPort(0))
+  try {
+    for (const tag of TAGS) await assertFormat18({ db, redis, tag, hasCommands: isEmbedded })
+  } finally {
+    redis.close()
+  }
+}
+
 async function openAndUpgrade(format: number, stored: StoredCluster): Promise<void> {
   const { name, journals, isEmbedded } = stored
   const { contents, stateHash } = recordOf<Recorded>(format, name)
@@ -148,6 +160,7 @@ async function openAndUpgrade(format: number, stored: StoredCluster): Promise<vo
       await settle(cluster)
       await assertContents(cluster, { ...written, ...Object.fromEntries(kept) })
       if (format >= 17) await assertStateOf17(cluster, stored)
+      if (format >= 18) await assertStateOf18(cluster, stored)
     },
   )
 }

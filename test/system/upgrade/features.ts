@@ -28,7 +28,8 @@ interface Feature {
 }
 
 const MIB = 1 << 20
-const DAY_MS = '86400000'
+/** The stored directories keep these keys, so they must not expire. */
+const CENTURY_MS = `${100 * 365 * 86_400_000}`
 const LONG_KEY = { since: 14, before: /^-ERR .*\b1024\b/, after: /^OK$/ }
 const LONG_STRING = { since: 14, before: /^-ERR string exceeds maximum allowed size \(1048576 bytes\)/ }
 const SCORED = [...'abcdefgh'].flatMap((member, rank) => [`${rank}`, member])
@@ -37,7 +38,7 @@ const SCORED = [...'abcdefgh'].flatMap((member, rank) => [`${rank}`, member])
 function featuresOf(id: string): Feature[] {
   const key = (name: string, bytes = 0) => `${name}/${id}`.padEnd(bytes, '.')
   const [plain, lasting, longest] = [key('plain', 1025), key('timed', 2049), key('longest', 8192)]
-  const [bit, field] = [key('bit'), key('field')]
+  const [bit, field, renewed] = [key('bit'), key('field'), key('renewed')]
   const [farBit, farField, range] = [key('far bit'), key('far field'), key('range')]
   return [
     { ...LONG_KEY, command: ['set', plain, id], effect: [['get', plain], id] },
@@ -122,10 +123,10 @@ function featuresOf(id: string): Feature[] {
       after: /^(\d+,\d+),(?!\1$)\d+,\d+$/,
     },
     // These two only leave their time in the snapshots, which the previous release could not read.
-    { since: 18, setUp: ['set', 'renewed', id], command: ['pexpire', 'renewed', DAY_MS], before: /^1$/, after: /^1$/ },
+    { since: 18, setUp: ['set', renewed, id], command: ['pexpire', renewed, CENTURY_MS], before: /^1$/, after: /^1$/ },
     {
       since: 18,
-      command: ['hsetex', key('fields'), 'px', DAY_MS, 'fields', '1', 'f', id],
+      command: ['hsetex', key('fields'), 'px', CENTURY_MS, 'fields', '1', 'f', id],
       before: /^1$/,
       after: /^1$/,
       effect: [['hget', key('fields'), 'f'], id],
@@ -180,6 +181,7 @@ export class Features {
       ...scripted,
       this.#publish(redis, subscriber, id),
       this.#watch(watcher, redis, id),
+      this.#readInScript(redis, id),
     ])
     redis.disconnect()
     subscriber.disconnect()
@@ -227,6 +229,15 @@ export class Features {
     )
     await watcher.call('watch', key)
     if ((await execOf(watcher, key)) === 'OK') this.#effects.push([['get', key], 'done'])
+  }
+
+  /** From format 18 on, a read-only script may bypass the log. In every format, it sees an acknowledged write. */
+  async #readInScript(redis: Connection, id: string): Promise<void> {
+    const [min] = this.formats
+    const key = `read/${id}`
+    await redis.call('set', key, 'written')
+    const command = ['eval_ro', "return redis.call('get', KEYS[1])", '1', key]
+    this.#compare({ since: 18, command, before: /^written$/, after: /^written$/ }, min, await replyTo(redis, command))
   }
 
   async #try(feature: Feature, redis: Connection, words: readonly string[]): Promise<void> {

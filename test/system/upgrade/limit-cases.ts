@@ -306,6 +306,23 @@ function* loweredStamps(): Iterable<Uint8Array> {
   }
 }
 
+/** A stream is cut at its first entry, at one that it lacks, and around the most entries that one command removes. */
+function* cutStreams(): Iterable<Uint8Array> {
+  const fill = "for seq = ARGV[1], ARGV[1] + 99 do redis.call('xadd', KEYS[1], seq .. '-1', 'f', 'v') end"
+  for (let first = 1; first < 8300; first += 100) yield script(fill, ['s'], [first])
+  for (const id of ['1-1', '1-1', '2-2', 'x', '4097-1', '8194-1', '8194-1']) yield dataCommand('xcut', ['s'], [id])
+  yield* [commands.putCommand('k', 'v'), ...['k', 'missing'].map((key) => dataCommand('xcut', [key], ['1-1']))]
+}
+
+/** Their keys count as read only if they are no part of a transaction. */
+function* readOnlyScripts(): Iterable<Uint8Array> {
+  yield commands.putCommand('k', 'v', 100_000)
+  for (const keys of [[], ['k'], ['k', 'other'], ['{tag}k']]) {
+    const command = script("return KEYS[1] and redis.call('get', KEYS[1])", keys, [], { isReadOnly: true })
+    yield* [command, command, commands.sequenceCommand([command])]
+  }
+}
+
 function inEachWay(name: string, calls: () => Iterable<Words>) {
   return Object.fromEntries(
     Object.entries(WAYS).map(([way, encode]) => [`${name}, ${way}`, () => [...calls()].flatMap(encode)]),
@@ -330,4 +347,6 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   'rounded numbers in JSON commands': roundedNumbers,
   'tokens above a high floor': tokensAboveFloors,
   'lowered stamps': loweredStamps,
+  'cut streams': cutStreams,
+  'read-only scripts': readOnlyScripts,
 }

@@ -12,6 +12,7 @@ import { STEP_COMMANDS } from '../../store/transaction-steps.ts'
 import { Cli, withFolder } from '../../support/cli.ts'
 import { freePorts } from '../../support/ports.ts'
 import { buildOf, WORKING_TREE } from './builds.ts'
+import { AHEAD_MS, storeFormat18 } from './stored-in-18.ts'
 import { storeTransactions } from './stored-transactions.ts'
 
 type Sources = typeof import('../../../src/index.ts') &
@@ -74,6 +75,12 @@ async function openSession(replica: Replica): Promise<Uint8Array> {
   })
 }
 
+const trueTime = Date.now
+
+function stepClock(): void {
+  Date.now = Date.now === trueTime ? () => trueTime() + AHEAD_MS : trueTime
+}
+
 await withFolder(async (folder) => {
   const [peerPort, port] = (await freePorts(2)) as [number, number]
   const [url, data] = [`http://127.0.0.1:${port}`, join(folder, 'data')]
@@ -82,6 +89,11 @@ await withFolder(async (folder) => {
   await replica.ready()
   const http = await epaxos.serveClients(replica, { host: '127.0.0.1', port })
   const server = await epaxos.serveRedis(replica, { host: '127.0.0.1', port: 0 })
+
+  if (format >= 18) {
+    await using db = await connect(url)
+    await storeFormat18({ db, tag: '{backup}', hasCommands: true }, server.port, stepClock)
+  }
 
   const redis = new RedisClient(server.port)
   for (const command of format >= 14 ? [...COMMANDS, ...COMMANDS_OF_14] : COMMANDS)

@@ -27,6 +27,7 @@ import {
 } from './directories.ts'
 import { Features } from './features.ts'
 import { RawNodes } from './raw-nodes.ts'
+import { AHEAD_MS, storeFormat18 } from './stored-in-18.ts'
 import { storeTransactions } from './stored-transactions.ts'
 
 const [commit] = process.argv.slice(2)
@@ -69,13 +70,25 @@ const COMMANDS_OF_17 = [
   ['eval', STORE_TIME, '1', 'times'],
 ]
 
+/** Each member loads this module first. A signal then sets its clock ahead, and the next one sets it back. */
+const STEPPED_CLOCK = `const { now } = Date
+process.on('SIGUSR2', () => { Date.now = Date.now === now ? () => now() + ${AHEAD_MS} : now })`
+
 /** Fills a database, takes a lock once, and calls the commands of an embedded replica. */
 async function fill(cluster: LiveCluster, database: 0 | 1, isEmbedded: boolean): Promise<void> {
-  const redis = connectRedis(cluster.redisPort(database % cluster.ids.length))
-  const commands = format >= 17 ? [...COMMANDS_OF_17, ...COMMANDS] : COMMANDS
-  for (const command of [['select', `${database}`], ...commands]) await redis.call(...command)
-  redis.disconnect()
+  const send = async (commands: readonly string[][]) => {
+    const redis = connectRedis(cluster.redisPort(database % cluster.ids.length))
+    for (const command of [['select', `${database}`], ...commands]) await redis.call(...command)
+    redis.disconnect()
+  }
   const db = await connect(cluster.url(0))
+  if (format >= 17) await send(COMMANDS_OF_17)
+  if (format >= 18) {
+    await storeFormat18({ db, tag: TAGS[database], hasCommands: isEmbedded }, cluster.redisPort(0), () => {
+      for (const id of cluster.ids) cluster.signal(id, 'SIGUSR2')
+    })
+  }
+  await send(COMMANDS)
   await (await db.lock('job')).release()
   if (isEmbedded) await db.call('charge', 'ada')
   if (format >= 17) {
@@ -111,7 +124,8 @@ async function run(...line: string[]): Promise<void> {
  */
 async function writeCluster({ name, journals, isEmbedded, end }: StoredCluster, folder: string): Promise<void> {
   let program = isEmbedded ? await embeddedProgram(build, 0, format) : build.program
-  const before = (_: string, id: number) => ['env', `EPAXOS_JOURNAL=${journals[id]}`]
+  const preload = `NODE_OPTIONS=--import=data:text/javascript,${encodeURIComponent(STEPPED_CLOCK)}`
+  const before = (_: string, id: number) => ['env', `EPAXOS_JOURNAL=${journals[id]}`, preload]
   const hasSession = format >= 17 && !isEmbedded
   const flags = hasSession ? ['--session-ttl-ms', '60000'] : []
   await LiveCluster.use({ replicas: journals.length, program: () => program, before, flags }, async (cluster) => {
