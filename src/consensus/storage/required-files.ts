@@ -12,6 +12,9 @@ import { inaccessible, type OpenFile, openFile } from './space.ts'
 /** A check looks at this many of the closed journal files, in turn: a long journal has thousands. */
 const SEGMENTS_PER_CHECK = 8
 
+/** A file system may round the time of a file, or set it again when it flushes the file, by up to this many ms. */
+const MTIME_ERROR_MS = 2000
+
 export interface RequiredFile {
   readonly path: string
   /** The file must not change while its key stays the same. Null for a directory, which only has to exist. */
@@ -28,9 +31,9 @@ export interface RequiredFile {
 /**
  * The files that the next start needs. Finds those that were deleted or replaced, and repairs the directory.
  *
- * It does not detect a file that is overwritten in place with the same size, or a complete one that is replaced before
- * its first check, unless this process wrote it as a journal file. The replica stops if the lock is gone too, or if a
- * lost journal file held its only copy of a batch that it has yet to execute.
+ * It does not detect an open journal file that is overwritten in place with the same size, or a complete file that is
+ * replaced before its first check, unless this process wrote it as a journal file. The replica stops if the lock is
+ * gone too, or if a lost journal file held its only copy of a batch that it has yet to execute.
  */
 export class RequiredFiles {
   readonly #directory: DataDirectory
@@ -111,10 +114,13 @@ export class RequiredFiles {
       if (inode === open.inode && bytes < open.bytes) throw inaccessible(`${path} was truncated`)
       return inode === open.inode
     }
-    // `touch` changes the time of a file, and FUSE may change its inode. A new file can reuse an inode.
+    // FUSE may change the inode of a file. A new file can reuse an inode.
     const { size, mtimeNs, ino, birthtimeNs } = this.#stamps.get(key) ?? stamp ?? stats
     const isSameInode = ino === stats.ino && birthtimeNs === stats.birthtimeNs
-    if (size !== stats.size || (mtimeNs !== stats.mtimeNs && !isSameInode)) return false
+    // `touch` sets both times of a file, and a write only one.
+    const isWritten =
+      Math.abs(Number(mtimeNs - stats.mtimeNs)) > 1e6 * MTIME_ERROR_MS && stats.atimeNs !== stats.mtimeNs
+    if (size !== stats.size || isWritten || (mtimeNs !== stats.mtimeNs && !isSameInode)) return false
     this.#stamps.set(key, stats)
     return true
   }

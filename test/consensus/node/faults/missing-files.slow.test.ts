@@ -340,11 +340,30 @@ test('a remote client waits for a short repair', () =>
     assert.is(await seen, true)
   }))
 
-test('touch raises no alarm', () =>
+for (const name of ['identity.json', 'journal/1', 'checkpoints/1/data.mdb']) {
+  test(`${name} is repaired after it was overwritten in place`, () =>
+    withSingle({}, async (subject, data) => {
+      const path = join(data, name)
+      await fill(subject, data, 'file', true)
+      await checked(subject, data)
+      // The file seems to have been written long ago.
+      utimesSync(path, 1, 1)
+      await checked(subject, data)
+      writeFileSync(path, Buffer.alloc(statSync(path).size, 'x'), { flag: 'r+' })
+      await checked(subject, data)
+      assert.is(subject.losses.length, 1)
+      await subject.writeUntil(() => subject.isRepaired, 'the repair')
+      await assertRestartsWith(subject.acknowledged, copyOf(data))
+    }))
+}
+
+test('touch raises no alarm, and neither does reading a checkpoint', () =>
   withSingle({}, async (subject, data) => {
     await fill(subject, data, 'file', true)
     await checked(subject, data)
     for (const name of FILES.file) utimesSync(join(data, name), 1, 1)
+    await checked(subject, data)
+    stores.get(data)?.read(1).close()
     await checked(subject, data)
     assert.equal(subject.losses, [])
   }))
