@@ -12,7 +12,7 @@ const YEAR_MS = 365 * 86_400_000
 const CENTURY_MS = 100 * YEAR_MS
 const YEAR_2100_MS = 4102444800000
 
-/** A stamp that was not lowered is still ahead when a later release is tested. Nothing that is stored is due by then. */
+/** A stamp that was not lowered is still ahead when a later release is tested. No stored TTL ends by then. */
 export const AHEAD_MS = 50 * YEAR_MS
 
 /** By then, each member has noticed a step of its clock, and has reconnected. */
