@@ -302,9 +302,10 @@ export class PlanGroup {
     isOutage: () => boolean,
   ): Generator<void, FollowUp | null> {
     const isBegun = this.plans[0]?.isBegun === true
-    // Reads have no effect. Those beside a write share its error, or clients would resend the write along with them.
-    const outcome = isBegun || (response?.outcome === 'unknown' && this.writes) ? 'unknown' : 'refused'
-    const error = response === null || response.outcome === 'done' ? '' : notDone({ ...response, outcome })
+    const error =
+      response === null || response.outcome === 'done'
+        ? ''
+        : notDone(isBegun ? { ...response, outcome: 'unknown' } : response)
     const lateMs = (response?.outcome === 'refused' ? response.lateMs : undefined) ?? Number.POSITIVE_INFINITY
     const results = response?.outcome === 'done' ? new ResultReader(response.results) : null
     for (let at = 0, executed = 0; at < this.plans.length; at++) {

@@ -12,8 +12,6 @@ const PREFIXES: { readonly [code in ErrorCode]?: string } = {
   // Clients reconnect, and find another replica.
   not_ready: 'LOADING',
   closed: 'LOADING',
-  // A read has timed out, as it may just before its replica notices an outage.
-  timeout: 'LOADING',
   // Clients retry.
   busy: 'TRYAGAIN',
   disk_full: 'MISCONF',

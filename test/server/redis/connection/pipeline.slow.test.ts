@@ -60,29 +60,6 @@ test('a client is disconnected after UNKNOWN if the replica cannot learn the out
     assert.is(await site.redis().call('GET', 'k'), null)
   }))
 
-test('a read that times out before its replica notices an outage gets LOADING', () =>
-  withSites(
-    async ({ sites: [site], network }) => {
-      for (const other of [1, 2]) network.cut(other, 0)
-      const reads = ['GET k', 'MGET k l', 'KEYS *', 'BRPOP list 0.01']
-      const replies = await Promise.all(reads.map((read) => site.redis().call(...read.split(' '))))
-      assert.equal([replies.map(brief), site.runner.notReady], [reads.map(() => 'LOADING'), null])
-    },
-    { requestTimeoutMs: 400 },
-  ))
-
-test('a read beside a write with an unknown outcome gets UNKNOWN too, so that no client resends both', () =>
-  withSites(async ({ sites: [site] }) => {
-    const [connection, intercepted] = [site.redis(), intercept(site)]
-    const replies = connection.pipeline([
-      ['GET', 'k'],
-      ['APPEND', 'k', 'a'],
-    ])
-    const { respond } = await intercepted
-    respond({ ...UNKNOWN, isSettled: true })
-    assert.equal((await replies).map(brief), ['UNKNOWN', 'UNKNOWN'])
-  }))
-
 test('the writes behind a refused one take effect once, in order', () =>
   withSites(async (cluster) => {
     const [site] = cluster.sites

@@ -33,6 +33,8 @@ const EXPECTED: readonly string[] = [
   'READONLY',
   'NOSCRIPT',
   'EXECABORT Transaction discarded because WATCH failed',
+  // The read that confirms the timeout of a blocking command has timed out.
+  'ERR timed out waiting for the replica to catch up',
 ]
 
 /** The errors that a valid command may also get in a run with small limits. */

@@ -62,7 +62,7 @@ export const STREAMS = {
   timeouts: {
     name: 'clients continue after timeouts while messages are lost',
     options: distant({ requestTimeoutMs: 200, network: { distanceMs: 15, loss: 0.1, lostCommit: 0.3 } }, { redis: 6 }),
-    reaches: ['Redis error LOADING', 'Redis error TRYAGAIN'],
+    reaches: ['Redis error UNKNOWN', 'Redis error TRYAGAIN'],
   },
   expiries: {
     name: 'streams expire while they are in use',
