@@ -161,6 +161,7 @@ export const APPLICATIONS: readonly Scenario[] = [
     ),
     reaches: [
       'Redis commands in order',
+      'Redis error UNKNOWN',
       'Redis error LOADING',
       'library writes in order',
       'library connections lost with requests in flight',
