@@ -1,5 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { encodeGroup } from '../../../../src/consensus/execution/groups.ts'
 import type { OwnCommand } from '../../../../src/consensus/execution/machine.ts'
 import { KeyValueStore } from '../../../../src/embedded/key-value-store.ts'
 import { agreedTime, type Tx } from '../../../../src/index.ts'
@@ -124,28 +125,26 @@ test('a read-only cluster lowers its stamps too', () =>
     assert.ok(((await atOnce(cluster, redis, 'PTTL', 'k')) as number) > HOUR_MS)
   }))
 
-for (const [name, ttl] of Object.entries({
-  HSETEX: ['HSETEX', 'h', 'PX', 2000, 'FIELDS', 1, 'f', 1],
-  HPEXPIRE: ['HPEXPIRE', 'h', 2000, 'FIELDS', 1, 'f'],
-})) {
-  test(`${name} lasts as long as it says in a hash whose expired fields were not yet removed`, () =>
-    withCluster(async (cluster) => {
-      const { sites, sleep } = cluster
-      const redis = sites[0].redis()
-      const fields = Array.from({ length: 4500 }, (_, at) => [`f${at}`, 1]).flat()
-      await redis.call('HSET', 'h', 'f', 1, 'lasting', 1)
-      await redis.call('HSETEX', 'h', 'PX', 500, 'FIELDS', fields.length / 2, ...fields)
-      const expiries = sites.map(({ machine }) => Object.assign(machine.expiries, { due: () => [] }))
-      await sleep(1000)
-      assert.is(await redis.call('HLEN', 'h'), 2)
-      setBack(cluster)
-      for (const one of expiries) Reflect.deleteProperty(one, 'due')
-      await atOnce(cluster, redis, ...ttl)
-      assert.is(await redis.call('HLEN', 'h'), 2)
-      await sleep(2200)
-      assert.equal(await redis.call('HKEYS', 'h'), ['lasting'])
-    }))
-}
+test('a purge that was proposed after the correction spares the fields of a hash that has replaced its own', () =>
+  withCluster(async (cluster) => {
+    const { sites, sleep } = cluster
+    const [{ machine }, redis] = [sites[0], sites[0].redis()]
+    const fields = Array.from({ length: 4500 }, (_, at) => [`f${at}`, 1]).flat()
+    await redis.call('HSET', 'h', 'lasting', 1)
+    await redis.call('HSETEX', 'h', 'PX', 500, 'FIELDS', fields.length / 2, ...fields)
+    const due = machine.expiries.due.bind(machine.expiries)
+    for (const { machine } of sites) Object.assign(machine.expiries, { due: () => [] })
+    await sleep(1000)
+    assert.is(await redis.call('HLEN', 'h'), 1)
+    setBack(cluster)
+    const [seconds] = (await atOnce(cluster, redis, 'TIME')) as [string]
+    const purges = [...due(1000 * Number(seconds), () => true)].filter((command) => command !== null)
+    await redis.call('DEL', 'h')
+    await atOnce(cluster, redis, 'HSETEX', 'h', 'EX', 600, 'FIELDS', 1, 'f', 1)
+    for (const purge of purges) sites[0].runner.requests.submit(encodeGroup([purge]), () => {})
+    await sleep(100)
+    assert.is(await redis.call('HLEN', 'h'), 1)
+  }))
 
 test('format 17 keeps the stamps, and its upgrade lowers them before the first renewal', () =>
   withCluster(
