@@ -135,8 +135,9 @@ export class Waiter {
       this.throwIfGivenUp()
       stopRenewals = runtime.every(ttlMs / 3, () => this.#renew())
       if (mayBeFree) {
+        const queue = await this.#list()
         limitWait(PLACING_MS)
-        this.#isFirst = (await this.#findAhead()) === '' && !this.#isDequeued
+        this.#isFirst = (await this.#findAhead(queue)) === '' && !this.#isDequeued
         limit?.cancel()
       }
       let acquisition = mayBeFree && this.#isFirst ? await this.#takeNext(null) : null
@@ -170,7 +171,7 @@ export class Waiter {
       })
       if (holder === value || this.#isDequeued) return true
       if (this.#isFirst) return false
-      const ahead = named || (await this.#findAhead())
+      const ahead = named || (await this.#findAhead(await this.#list()))
       if (this.#isDequeued) return true
       if (ahead === '') this.#isFirst = true
       else this.#ahead = ahead
@@ -207,9 +208,8 @@ export class Waiter {
   }
 
   /** Resolves with the id of the nearest waiter ahead, by its ticket; empty if there is none. */
-  async #findAhead(): Promise<string> {
+  async #findAhead(queue: Map<string, Queued>): Promise<string> {
     const { keys, id } = this.#options
-    let queue = await this.#list()
     const listed = [...queue.keys()].filter((other) => other !== id)
     // A waiter without a ticket, like a client of 0.7.0, stands right behind its predecessor.
     const placeOf = (other: string): number => {

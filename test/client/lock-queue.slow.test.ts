@@ -206,6 +206,22 @@ for (const waits of [
   })
 }
 
+test('a short wait gets a free lock that has a count of tickets, however slow the listing of its queue is', async () => {
+  await using queue = await open()
+  const { cluster, db, join } = queue
+  await db.put('locks/x/tickets', '2')
+  const { promise, resolve } = Promise.withResolvers<void>()
+  const entryPages: LeaseStore['entryPages'] = async function* (options) {
+    await promise
+    yield* db.entryPages(options)
+  }
+  const short = await join({ waitMs: 1, ttlMs: 60_000, store: { entryPages } })
+  await cluster.advance(1500)
+  resolve()
+  await cluster.advance(MOMENT_MS)
+  assert.equal([short.error, short.lease?.held], ['', true])
+})
+
 test('a short wait neither overtakes the first waiter at a free lock, nor waits for its TTL', async () => {
   await using queue = await open()
   const { cluster, db, join } = queue
