@@ -31,9 +31,10 @@ export interface RequiredFile {
 /**
  * The files that the next start needs. Finds those that were deleted or replaced, and repairs the directory.
  *
- * It does not detect an open journal file that is overwritten in place with the same size, or a complete file that is
- * replaced before its first check, unless this process wrote it as a journal file. The replica stops if the lock is
- * gone too, or if a lost journal file held its only copy of a batch that it has yet to execute.
+ * It does not detect a file that is overwritten in place with the same size, if that is an open journal file or is read
+ * before the next check. Nor does it detect a complete file that is replaced before its first check, unless this
+ * process wrote it as a journal file. The replica stops if the lock is gone too, or if a lost journal file held its
+ * only copy of a batch that it has yet to execute.
  */
 export class RequiredFiles {
   readonly #directory: DataDirectory
@@ -117,9 +118,8 @@ export class RequiredFiles {
     // FUSE may change the inode of a file. A new file can reuse an inode.
     const { size, mtimeNs, ino, birthtimeNs } = this.#stamps.get(key) ?? stamp ?? stats
     const isSameInode = ino === stats.ino && birthtimeNs === stats.birthtimeNs
-    // `touch` sets both times of a file, and a write only one.
-    const isWritten =
-      Math.abs(Number(mtimeNs - stats.mtimeNs)) > 1e6 * MTIME_ERROR_MS && stats.atimeNs !== stats.mtimeNs
+    // `touch` sets both times of a file, whereas a write leaves the time of the last access behind.
+    const isWritten = Math.abs(Number(mtimeNs - stats.mtimeNs)) > 1e6 * MTIME_ERROR_MS && stats.atimeNs < stats.mtimeNs
     if (size !== stats.size || isWritten || (mtimeNs !== stats.mtimeNs && !isSameInode)) return false
     this.#stamps.set(key, stats)
     return true

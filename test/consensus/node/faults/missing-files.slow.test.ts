@@ -365,6 +365,9 @@ test('touch raises no alarm, and neither does reading a checkpoint', () =>
     await checked(subject, data)
     stores.get(data)?.read(1).close()
     await checked(subject, data)
+    // The files are touched, and then read before the next check.
+    for (const name of FILES.file) utimesSync(join(data, name), 11, 10)
+    await checked(subject, data)
     assert.equal(subject.losses, [])
   }))
 
