@@ -1,8 +1,9 @@
 /**
  * Measures the most common deployment beside etcd: three members that are 1 ms apart, as in the availability zones of
- * one region, at fixed rates. `npm run bench -- zones` takes eleven minutes, and works only on Linux.
+ * one region, at fixed rates. `npm run bench -- zones` takes a quarter of an hour, and works only on Linux.
  */
-import { spawnSync } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import { freePortRange } from '../../src/cli/base/ports.ts'
@@ -31,6 +32,9 @@ const FIRST_MINUTE = { rate: 1000, seconds: 60 }
 const FULL = { runs: 3, seconds: 3 }
 const SMOKE = { runs: 1, seconds: 0.3 }
 
+/** The other peer server and journal, which are measured beside the defaults at this many requests per second. */
+const STACK = { flags: '--server uws --journal lmdb', rate: 300 }
+
 const HAS_UWS = spawnSync(process.execPath, ['--require', 'uWebSockets.js', '--eval', ''], { cwd: ROOT }).status === 0
 
 interface Variant {
@@ -54,18 +58,39 @@ await runPart('zones', measure, [
     `checkpoint, its first scrape and its first reads, after a burst, and after a lull of ${EVENTS.longSeconds} s.`,
   'First minute: another new cluster runs alone with default settings, and gets its writes as soon as it is ready. ' +
     'On few cores, the warm-up of epaxos has not finished by then.',
+  'The rows that name a version of Node are from a run of their own. If uWebSockets.js is not installed, that run ' +
+    'uses the Node 24 of the gate, with a copy of uWebSockets.js that has no binary for Node 26.',
 ])
 
-async function measure({ smoke, steps }: Run): Promise<Tables> {
+async function measure(run: Run): Promise<Tables> {
+  const { smoke } = run
   if (!canBuildLoad()) return { missing: [missingRow('zones', 'all', COMPILER)] }
   buildLoad()
   const relay = buildGo('relay')
-  const { runs, seconds } = smoke ? SMOKE : FULL
   const { installed, missing } = installedOf('zones', SYSTEMS)
   const variants = installed.map(([system, { program }]) => ({ system, flags: '', program }) as Variant)
-  if (HAS_UWS) variants.push({ system: 'epaxos', flags: '--server uws --journal lmdb', program: process.execPath })
+  const loads = await compare(variants, LOADS, relay, run)
+  const stack = await compareStacks(variants, relay, run)
+  const [events, firstMinute]: [Row[], Row[]] = [[], []]
+  for (const variant of variants) {
+    console.error(`events: ${variant.system}`)
+    await withClusters([variant], relay, async ([cluster]) => {
+      events.push(...(await measureEvents(cluster as Cluster, smoke ? 0.03 : 1)))
+    })
+    await withClusters([variant], relay, async ([cluster]) => {
+      const load = { rate: FIRST_MINUTE.rate, readsPercent: 0, reads: 'linearizable' }
+      const figures = await measureLoad(cluster as Cluster, load, smoke ? SMOKE.seconds : FIRST_MINUTE.seconds)
+      firstMinute.push({ system: variant.system, rate: load.rate, ...figures })
+    })
+  }
+  return { loads, stack, events, firstMinute, missing }
+}
+
+/** Starts a cluster of each variant, and lets the clusters take turns under each load. */
+async function compare(variants: Variant[], loads: typeof LOADS, relay: string, { smoke, steps }: Run): Promise<Row[]> {
+  const { runs, seconds } = smoke ? SMOKE : FULL
   const table = new MedianRows()
-  const compare = async (clusters: readonly Cluster[], load: (typeof LOADS)[number]) => {
+  const takeTurns = async (clusters: readonly Cluster[], load: (typeof LOADS)[number]) => {
     for (let run = 0; run <= runs; run++) {
       for (const cluster of clusters) {
         const figures = await measureLoad(cluster, load, seconds)
@@ -80,26 +105,35 @@ async function measure({ smoke, steps }: Run): Promise<Tables> {
         seconds: 30,
         run: () => warmUp(protocol, at, CONNECTIONS),
       })),
-      ...LOADS.map((load) => ({
+      ...loads.map((load) => ({
         name: `${load.rate} per second, ${load.readsPercent} % ${load.reads} reads`,
         seconds: clusters.length * (runs + 1) * seconds,
-        run: () => compare(clusters, load),
+        run: () => takeTurns(clusters, load),
       })),
     ]),
   )
-  const [events, firstMinute]: [Row[], Row[]] = [[], []]
-  for (const variant of variants.filter(({ flags }) => flags === '')) {
-    console.error(`events: ${variant.system}`)
-    await withClusters([variant], relay, async ([cluster]) => {
-      events.push(...(await measureEvents(cluster as Cluster, smoke ? 0.03 : 1)))
-    })
-    await withClusters([variant], relay, async ([cluster]) => {
-      const load = { rate: FIRST_MINUTE.rate, readsPercent: 0, reads: 'linearizable' }
-      const figures = await measureLoad(cluster as Cluster, load, smoke ? seconds : FIRST_MINUTE.seconds)
-      firstMinute.push({ system: variant.system, rate: load.rate, ...figures })
-    })
+  return table.rows
+}
+
+/** Compares {@link STACK} with the variants, on a Node that loads uWebSockets.js. Without one, there are no rows. */
+async function compareStacks(variants: Variant[], relay: string, run: Run): Promise<Row[]> {
+  // The script provides uWebSockets.js for as long as its command runs.
+  const launcher = HAS_UWS ? [process.execPath] : [join(ROOT, '.ci/with-uws'), 'node']
+  const code = 'console.log(JSON.stringify([process.execPath, process.versions.node])); process.stdin.resume()'
+  const holder = spawn('env', [...launcher, '--eval', code], { stdio: ['pipe', 'pipe', 'inherit'] })
+  const ended = once(holder, 'close')
+  try {
+    const [found] = await Promise.race([once(holder.stdout, 'data'), ended.then(() => [])])
+    if (found === undefined) return []
+    const [program, node] = JSON.parse(`${found}`) as [string, string]
+    const defaults = variants.map((variant) => (variant.system === 'epaxos' ? { ...variant, program } : variant))
+    const loads = LOADS.filter(({ rate, reads }) => rate === STACK.rate && reads === 'linearizable')
+    const rows = await compare([...defaults, { system: 'epaxos', flags: STACK.flags, program }], loads, relay, run)
+    return rows.map((row) => ({ node, ...row }))
+  } finally {
+    holder.stdin.end()
+    await ended
   }
-  return { loads: table.rows, events, firstMinute, missing }
 }
 
 /** Follows a new cluster through the ordinary events that can spoil its tail latency. `scale` shortens all times. */

@@ -27,9 +27,6 @@ const RATE = 'per second'
 /** A smaller ratio between two figures is within the noise of a run. */
 export const MARGIN = 1.1
 
-/** Of the members that are 1 ms apart, those with other flags are published at this many requests per second. */
-const FLAGS_RATE = 300
-
 /** The summary shows the members that are 1 ms apart at this many writes per second. */
 const SUMMARY_RATE = 1000
 
@@ -68,15 +65,10 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
       compare(`Pause of writes elsewhere when ${pauses[0]?.frozen} hangs`, pauses, 'pauseMs', 'ms', true),
     ]
   },
-  zones: ({ loads = [], events = [], firstMinute = [] }) => [
+  zones: ({ loads = [], stack = [], events = [], firstMinute = [] }) => [
     ...where(loads, { system: 'epaxos' }).flatMap((ours) => {
-      const { flags, rate = 0, readsPercent = 0, reads = null } = ours
-      const rows = [ours, ...where(loads, { system: 'etcd', rate, readsPercent, reads })]
-      const requests =
-        readsPercent === 0 ? 'writes/s' : `requests/s with ${readsPercent} % ${reads === 'local' ? 'local ' : ''}reads`
-      const what = `Members 1 ms apart, ${numberText(Number(rate))} ${requests}`
-      if (flags !== '')
-        return rate === FLAGS_RATE ? [compare(`${what}, \`${flags}\`, median`, rows, 'p50Ms', 'ms')] : []
+      const { rate, readsPercent } = ours
+      const [what, rows] = besideEtcd(ours, loads)
       const members = rows.flatMap((row) => [0, 1, 2].map((id) => ({ ...row, cpu: row[`cpu${id}Percent`] ?? null })))
       const latencies = [
         compare(`${what}, median`, rows, 'p50Ms', 'ms', rate === SUMMARY_RATE && readsPercent === 0),
@@ -86,6 +78,11 @@ const BY_PART: Readonly<Record<string, (tables: Tables) => Comparison[]>> = {
         ...latencies.map((latency) => (rate === SUMMARY_RATE ? withBusyCores(latency, rows) : latency)),
         compare(`${what}, CPU of each member`, members, 'cpu', '%'),
       ]
+    }),
+    ...where(stack, { system: 'epaxos' }).map((ours) => {
+      const [what, rows] = besideEtcd(ours, stack)
+      const flags = ours.flags === '' ? 'default settings' : `\`${ours.flags}\``
+      return compare(`${what}, Node ${ours.node}, ${flags}, median`, rows, 'p50Ms', 'ms')
     }),
     ...where(firstMinute, { system: 'epaxos' }).flatMap(({ rate }) =>
       Object.entries(STATISTICS).map(([column, name]) => {
@@ -176,6 +173,15 @@ export function numberText(value: number): string {
 /** Returns the rows that have all these values. */
 export function where(rows: readonly Row[], values: Row): Row[] {
   return rows.filter((row) => Object.entries(values).every(([column, value]) => row[column] === value))
+}
+
+/** Returns the name of the load of a row of `zones`, and that row together with etcd's for the same load. */
+function besideEtcd(ours: Row, table: readonly Row[]): [what: string, rows: Row[]] {
+  const { rate = 0, readsPercent = 0, reads = null } = ours
+  const requests =
+    readsPercent === 0 ? 'writes/s' : `requests/s with ${readsPercent} % ${reads === 'local' ? 'local ' : ''}reads`
+  const what = `Members 1 ms apart, ${numberText(Number(rate))} ${requests}`
+  return [what, [ours, ...where(table, { system: 'etcd', rate, readsPercent, reads })]]
 }
 
 function bySite(what: string, rows: readonly Row[], isMedianInSummary = false): Comparison[] {

@@ -75,6 +75,7 @@ const expected: Readonly<Record<string, Readonly<Record<string, readonly string[
   jobs: { jobs: ['system', 'addedPerSecond', 'completedPerSecond', 'cpuMicrosPerJob'] },
   zones: {
     loads: ['system', 'flags', 'readsPercent', 'rate', 'reads', ...ZONE_FIGURES],
+    stack: ['node', 'system', 'flags', 'readsPercent', 'rate', 'reads', ...ZONE_FIGURES],
     events: ['system', 'event', 'rate', ...ZONE_FIGURES],
     firstMinute: ['system', 'rate', ...ZONE_FIGURES],
   },
