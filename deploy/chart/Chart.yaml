@@ -1,4 +1,4 @@
 apiVersion: v2
 name: epaxos
 description: A Redis-compatible store with leaderless consensus. See docs/kubernetes.md.
-version: 0.7.0
+version: 0.8.0

@@ -16,7 +16,7 @@ requiring(test, 'TEST_KUBECONFIG')('no call fails, members can be added, and TLS
     await namespace.run(EXTRACT_PREVIOUS)
     await namespace.follow('install', {
       'deploy/chart': 'previous/deploy/chart',
-      'epaxos:0.7.0': 'epaxos:previous',
+      'epaxos:0.8.0': 'epaxos:previous',
       'tlsSecretName=epaxos-tls,': '',
     })
     const options = "{ secret: process.env.EPAXOS_SECRET.trim() }, url = 'http://epaxos-clients:7000'"

@@ -35,7 +35,7 @@ spec:
     - {name: tls, secret: {secretName: epaxos-tls}}
   containers:
     - name: tools
-      image: registry.example.org/epaxos:0.7.0
+      image: registry.example.org/epaxos:0.8.0
       command: [sleep, infinity]
       workingDir: /opt/epaxos
       env:

@@ -16,7 +16,7 @@ fi
 docker image inspect stand-in >/dev/null 2>&1 ||
   docker import --change 'ENV NODE_EXTRA_CA_CERTS=/etc/trusted.crt' /opt/base.tar stand-in
 docker build --quiet --network host --build-context node=docker-image://stand-in --tag epaxos --file deploy/Dockerfile .
-images=(registry.example.org/{epaxos:0.7.0,epaxos:next,pause:1,epaxos:previous})
+images=(registry.example.org/{epaxos:0.8.0,epaxos:next,pause:1,epaxos:previous})
 docker build --quiet --network host --build-context node=docker-image://stand-in --tag "${images[3]}" \
   --file deploy/Dockerfile - <build/previous.tar
 docker tag epaxos "${images[0]}"
