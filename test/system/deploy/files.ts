@@ -12,7 +12,7 @@ export function pathOf(name: string): string {
   return fileURLToPath(new URL(`../../../deploy/${name}`, import.meta.url))
 }
 
-/** The script that extracts `deploy/` of release 0.6.0 into `previous/`. See test/README.md for the archive. */
+/** The script that extracts `deploy/` of an older release into `previous/`. See test/README.md for the archive. */
 export const EXTRACT_PREVIOUS = `mkdir previous; tar -xf '${pathOf('../build/previous.tar')}' -C previous deploy`
 
 export function textOf(name: string): string {

@@ -5,7 +5,7 @@ import { rejects } from '../../support/throws.ts'
 import { EXTRACT_PREVIOUS } from './files.ts'
 import { COUNTER, Namespace } from './namespace.ts'
 
-const test = suite('an upgrade of the chart of 0.6.0 without TLS')
+const test = suite('an upgrade of the chart of 0.7.0 without TLS')
 
 const UPGRADE = 'helm upgrade epaxos deploy/chart --reset-then-reuse-values --set'
 
@@ -17,7 +17,7 @@ requiring(test, 'TEST_KUBECONFIG')('no call fails, members can be added, and TLS
     await namespace.follow('install', {
       'deploy/chart': 'previous/deploy/chart',
       'epaxos:0.8.0': 'epaxos:previous',
-      'tlsSecretName=epaxos-tls,': '',
+      'tlsSecretName=epaxos-tls,': 'tls=false,',
     })
     const options = "{ secret: process.env.EPAXOS_SECRET.trim() }, url = 'http://epaxos-clients:7000'"
     const counting = namespace.runClient(`const options = ${options}${COUNTER}`)
@@ -28,7 +28,7 @@ requiring(test, 'TEST_KUBECONFIG')('no call fails, members can be added, and TLS
     await namespace.follow('finalize')
     const images = await namespace.fields('epaxos', 'spec.containers[0].image')
     assert.equal(images, Array(3).fill('registry.example.org/epaxos:next'))
-    await rejects(namespace.run(`${UPGRADE} tlsSecretName=epaxos-tls`), /a rollout cannot switch TLS/)
+    await rejects(namespace.run(`${UPGRADE} tls=true,tlsSecretName=epaxos-tls`), /a rollout cannot switch TLS/)
     await healthy('http')
     await namespace.follow('discard')
     await namespace.follow('replace')
@@ -44,7 +44,7 @@ requiring(test, 'TEST_KUBECONFIG')('no call fails, members can be added, and TLS
       ${UPGRADE} tls=true,tlsSecretName=epaxos-tls,replicas=5`)
     await healthy('https')
     assert.is(await namespace.run('kubectl exec epaxos-4 -- epaxos get count'), String(count))
-    await rejects(namespace.run(`${UPGRADE} tlsSecretName=`), /a rollout cannot switch TLS/)
+    await rejects(namespace.run(`${UPGRADE} tls=false,tlsSecretName=`), /a rollout cannot switch TLS/)
   }),
 )
 
