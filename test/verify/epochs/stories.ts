@@ -168,7 +168,8 @@ async function closedAge(): Promise<void> {
   const { world, one, learn } = await unawareOf(0)
   const writtenMs = world.time.now
   // The check that waits for the change began before the write. Another one begins, as after a pause of the process.
-  await world.run(100)
+  // It begins late, because an age has a margin of 11 %, which would hide a small error.
+  await world.run(1000)
   one.runner?.member.freshness.abandon()
   one.fill('checkpoints')
   await world.run(3000)
