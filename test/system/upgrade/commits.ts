@@ -10,6 +10,7 @@ export const RELEASE_COMMITS: Readonly<Record<string, string>> = {
   '0.5.0': '5b693b5525e343c8c6e816dcace4ac9261984e04',
   '0.6.0': 'caaeadab6d092d8b925dea19b60bb132d9057844',
   '0.7.0': '8c6bb9d9e1aa2b751a70c1bcb82c9650254235b3',
+  '0.8.0': '5b54dbd53b01c427f321aca33d5f3205ef08b4c1',
 }
 
 /** The release that introduced each format, if it has a commit, oldest first. */
