@@ -81,7 +81,7 @@ export const STREAM_RULES: readonly Mutant[] = [
     from: ' || this.#isHeld(group)',
     to: '',
   }),
-  simulated('stream: the port accepts a write behind an unknown one', 'timeouts', {
+  tested('stream: the port accepts a write behind an unknown one', 'server/redis/connection/pipeline.slow.test.ts', {
     file: PORT,
     from: 'group.writes && this.#unsettled > 0',
     to: 'false',
