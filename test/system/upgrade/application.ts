@@ -133,7 +133,9 @@ export class Application {
 
   #tryFeatures(features: Features, port: number, otherPort: number): void {
     const { Redis } = require('ioredis')
-    const connect = (to = port) => new Redis(to, '127.0.0.1', { retryStrategy: null }).on('error', ignore)
+    // ioredis keeps a timer for this long after it disconnects from a dead replica, which must not outlast the test.
+    const options = { retryStrategy: null, disconnectTimeout: 200 }
+    const connect = (to = port) => new Redis(to, '127.0.0.1', options).on('error', ignore)
     // One try has dozens of writes. Two of them are progress, because the second one starts after the first has ended.
     this.#repeat((id) => features.tryAll(connect, id).then(() => pause(200)), PROGRESS / 2)
     this.#repeat((id) => features.tryMessages(connect(), connect(otherPort), id), PROGRESS / 2)
