@@ -28,7 +28,7 @@ interface Queued {
   readonly ahead: string
   /** 0 if it has recorded none. */
   readonly ticket: number
-  /** Whether it has no ticket, and follows the holder or nobody: it is the first, or about to record its place. */
+  /** Whether it has no ticket, and follows the holder or no waiter: it is the first, or about to record its place. */
   readonly isUnplaced: boolean
 }
 

@@ -206,7 +206,7 @@ for (const waits of [
   })
 }
 
-test('a short wait gets a free lock that has a count of tickets, however slow the listing of its queue is', async () => {
+test('a short wait gets a free lock that has a count of tickets, however slow its listing is', async () => {
   await using queue = await open()
   const { cluster, db, join } = queue
   await db.put('locks/x/tickets', '2')
