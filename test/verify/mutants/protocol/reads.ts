@@ -287,7 +287,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
       {
         file: NODE_READS,
         from: 'group.mayLag = upTo !== null\n',
-        to: 'if ((group.mayLag = upTo !== null) && group.isMultiKey) upTo = executed.vector\n',
+        to: 'if ((group.mayLag = upTo !== null) && group.isMultiKey && core) upTo = core.executed.vector\n',
       },
     ],
     detector: { by: 'test', file: 'consensus/node/library/local-calls.slow.test.ts' },

@@ -141,7 +141,7 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a waiter whose chain of predecessors breaks is the first', 'waiters', {
     file: 'client/waiter.ts',
-    from: 'named || (await this.#findAhead())',
+    from: 'named || (await this.#findAhead(await this.#list()))',
     to: 'named',
   }),
   {
