@@ -7,7 +7,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../../src/cli/bench/load.ts'
-import { Connection } from '../../src/client/connection.ts'
+import { Connection } from '../../src/client/connection/connection.ts'
 import type { Consistency } from '../../src/consensus/codec/client-messages.ts'
 import { quantile } from '../../src/tools/planner/quantile.ts'
 import { sized } from '../harness/part.ts'

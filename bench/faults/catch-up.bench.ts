@@ -10,7 +10,7 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, Latencies } from '../../src/cli/bench/load.ts'
 import { cpuMicros } from '../../src/cli/bench/run.ts'
-import { Connection } from '../../src/client/connection.ts'
+import { Connection } from '../../src/client/connection/connection.ts'
 import { sized } from '../harness/part.ts'
 import { startReplicas } from '../harness/replicas.ts'
 import { SteadyLoad } from '../harness/steady-load.ts'

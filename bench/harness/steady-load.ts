@@ -1,6 +1,6 @@
 import { setTimeout as pause } from 'node:timers/promises'
 import { CommandMaker, Lane, type Latencies } from '../../src/cli/bench/load.ts'
-import { Connection } from '../../src/client/connection.ts'
+import { Connection } from '../../src/client/connection/connection.ts'
 
 const AGAIN_MS = 10
 const SILENCE_MS = 300_000

@@ -2,11 +2,11 @@ import { assertNames } from '../consensus/execution/arguments.ts'
 import { MAX_SESSION_ID_BYTES } from '../consensus/execution/groups.ts'
 import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { Client, type ClientParts } from './client.ts'
-import { CONNECTION_OPTIONS, type ConnectionOptions } from './connection.ts'
-import { Pipeline, type PipelineOptions } from './pipeline.ts'
-import type { Platform } from './platform.ts'
-import { ReplicaUrls } from './urls.ts'
-import { Watches } from './watches.ts'
+import { CONNECTION_OPTIONS, type ConnectionOptions } from './connection/connection.ts'
+import { Pipeline, type PipelineOptions } from './connection/pipeline.ts'
+import type { Platform } from './connection/platform.ts'
+import { ReplicaUrls } from './connection/urls.ts'
+import { Watches } from './watches/watches.ts'
 
 export interface ConnectOptions extends ConnectionOptions {
   /**

@@ -4,8 +4,8 @@ import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { type EmbeddedReplica, IN_PROCESS, type InProcessEnd, type InProcessPort } from '../store/base/in-process.ts'
 import { Client } from './client.ts'
 import { type ConnectOptions, openParts } from './connect.ts'
-import { type Platform, systemPlatform } from './platform.ts'
-import type { Socket } from './socket.ts'
+import { type Platform, systemPlatform } from './connection/platform.ts'
+import type { Socket } from './connection/socket.ts'
 
 const OPTIONS = ['session', 'firstRequest', 'requestTimeoutMs', 'clusterId'] as const
 

@@ -2,7 +2,7 @@ import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import type { TransactionResponse } from '../store/encoding/calls.ts'
 import type { Transaction } from '../store/encoding/commands.ts'
-import { keyOf } from './lease.ts'
+import { keyOf } from './leases/lease.ts'
 
 /** Allows `limit` requests per window. */
 export interface RateLimit {

@@ -1,5 +1,5 @@
-import type { Connection, ConnectionResponse } from '../client/connection.ts'
-import { USER_KEYS } from '../client/handshake.ts'
+import type { Connection, ConnectionResponse } from '../client/connection/connection.ts'
+import { USER_KEYS } from '../client/connection/handshake.ts'
 import type { Clock } from '../consensus/base/clock.ts'
 import type { RequestOptions } from '../consensus/codec/client.ts'
 import { readToken } from '../consensus/codec/token.ts'

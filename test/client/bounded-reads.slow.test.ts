@@ -3,7 +3,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Client } from '../../src/client/client.ts'
 import { connectOn } from '../../src/client/connect.ts'
-import type { Platform } from '../../src/client/platform.ts'
+import type { Platform } from '../../src/client/connection/platform.ts'
 import {
   ClientMessageType,
   decodeFromClient,

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { socketUrl } from '../../src/client/urls.ts'
+import { socketUrl } from '../../src/client/connection/urls.ts'
 import { requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { localUsers } from '../../src/store/requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'

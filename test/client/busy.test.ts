@@ -4,7 +4,7 @@ import { setTimeout as pause, setImmediate as turn } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type WebSocket, WebSocketServer } from 'ws'
-import { Congestion } from '../../src/client/congestion.ts'
+import { Congestion } from '../../src/client/connection/congestion.ts'
 import { type CommandError, connect, ErrorCode } from '../../src/client/index.ts'
 import {
   ClientMessageType,

@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Client } from '../../src/client/client.ts'
 import { type ConnectOptions, connectOn } from '../../src/client/connect.ts'
-import type { Socket } from '../../src/client/socket.ts'
+import type { Socket } from '../../src/client/connection/socket.ts'
 import { EpaxosError, ErrorCode } from '../../src/core/base/errors.ts'
 import { type Site, type Sites, withSites } from '../support/sites/sites.ts'
 

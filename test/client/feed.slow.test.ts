@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Feed } from '../../src/client/feed.ts'
+import { Feed } from '../../src/client/watches/feed.ts'
 import { type Client, CommandError, connect, type FeedEntry, jsonMachine } from '../../src/index.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { testCluster } from '../../src/testing/index.ts'

@@ -2,8 +2,8 @@
 
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import type { KeysPage } from '../../src/client/calls/reads.ts'
 import { type Client, connect } from '../../src/client/index.ts'
-import type { KeysPage } from '../../src/client/reads.ts'
 import { KeyValueStore } from '../../src/index.ts'
 import { testCluster } from '../../src/testing/index.ts'
 

@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Connection } from '../../src/client/connection.ts'
-import { LOG, type RequestGroup } from '../../src/client/group.ts'
-import { RequestStream } from '../../src/client/stream.ts'
+import type { Connection } from '../../src/client/connection/connection.ts'
+import { LOG, type RequestGroup } from '../../src/client/connection/group.ts'
+import { RequestStream } from '../../src/client/connection/stream.ts'
 
 const test = suite('the request numbers behind a refused command')
 

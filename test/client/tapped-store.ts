@@ -1,4 +1,4 @@
-import type { LeaseStore } from '../../src/client/lease.ts'
+import type { LeaseStore } from '../../src/client/leases/lease.ts'
 
 /** A client as locks see it, with some methods replaced. */
 export function tapped(db: LeaseStore, replaced: Partial<LeaseStore>): LeaseStore {

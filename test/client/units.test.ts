@@ -1,8 +1,8 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { Tokens } from '../../src/client/connection/tokens.ts'
+import { ReplicaUrls, socketUrl } from '../../src/client/connection/urls.ts'
 import { connect } from '../../src/client/index.ts'
-import { Tokens } from '../../src/client/tokens.ts'
-import { ReplicaUrls, socketUrl } from '../../src/client/urls.ts'
 import { EpaxosError } from '../../src/core/base/errors.ts'
 import { throws } from '../support/throws.ts'
 

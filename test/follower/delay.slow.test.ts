@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { Connection } from '../../src/client/connection.ts'
+import { Connection } from '../../src/client/connection/connection.ts'
 import { ANONYMOUS, ANY_REQUESTER, requestsOf } from '../../src/consensus/node/base/requests.ts'
 import { decodeFollowRequest, isFollowRequest } from '../../src/consensus/node/followers/messages.ts'
 import { connect, encodeGroup, getCommand, jsonMachine, KeyValueStore, type View } from '../../src/index.ts'

@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { Connection, ConnectionResponse } from '../../src/client/connection.ts'
+import type { Connection, ConnectionResponse } from '../../src/client/connection/connection.ts'
 import { EpaxosError, ErrorCode } from '../../src/core/base/errors.ts'
 import { MemberLinks, type MemberLinksOptions } from '../../src/follower/member-links.ts'
 

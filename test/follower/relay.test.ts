@@ -1,6 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import type { ConnectionResponse } from '../../src/client/connection.ts'
+import type { ConnectionResponse } from '../../src/client/connection/connection.ts'
 import { encodeGroup } from '../../src/consensus/execution/groups.ts'
 import { ANONYMOUS } from '../../src/consensus/node/base/requests.ts'
 import { Relay, type RelayOptions } from '../../src/follower/relay.ts'

@@ -1,6 +1,6 @@
 import { createHistogram } from 'node:perf_hooks'
 import { setTimeout as pause } from 'node:timers/promises'
-import type { Connection, ConnectionResponse } from '../../client/connection.ts'
+import type { Connection, ConnectionResponse } from '../../client/connection/connection.ts'
 import type { Consistency } from '../../consensus/codec/client-messages.ts'
 import { encodeGroup, type GroupOptions } from '../../consensus/execution/groups.ts'
 import { readU32 } from '../../core/base/bytes.ts'

@@ -1,4 +1,4 @@
-import { Hash, List, MemberSet, SortedSet, Stream } from '../../client/collections.ts'
+import { Hash, List, MemberSet, SortedSet, Stream } from '../../client/calls/collections.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type HttpCall, read, readArguments, submit } from './key-routes.ts'
 import { type CollectionTarget, checkNoRead, consistencyOf, malformed } from './request.ts'

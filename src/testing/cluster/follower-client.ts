@@ -1,5 +1,5 @@
+import type { Platform } from '../../client/connection/platform.ts'
 import { socketTo } from '../../client/in-process.ts'
-import type { Platform } from '../../client/platform.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { type EmbeddedReplica, IN_PROCESS, type InProcessEnd } from '../../store/base/in-process.ts'
 import type { Random } from '../base/random.ts'

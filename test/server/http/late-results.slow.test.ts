@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { List } from '../../../src/client/collections.ts'
+import { List } from '../../../src/client/calls/collections.ts'
 import { Executor } from '../../../src/consensus/execution/executor.ts'
 import { requestsOf } from '../../../src/consensus/node/base/requests.ts'
 import * as epaxos from '../../../src/index.ts'

@@ -296,7 +296,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
     name: 'a feed continues from a position of another history',
     patches: [
       {
-        file: 'client/feed.ts',
+        file: 'client/watches/feed.ts',
         from: 'previous !== (page.at(-1)?.position ?? position)',
         to: 'entry.seq !== next + page.length',
       },

@@ -125,28 +125,28 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: 'incarnations.handshakeState.start.number',
   }),
   mutant('application: the library sends a write again without a session', 'writes', {
-    file: 'client/pipeline.ts',
+    file: 'client/connection/pipeline.ts',
     from: 'if (group.session !== null || group.entries.every(({ reads }) => reads))',
     to: 'if (!group.settled)',
   }),
   mutant('application: a lease outlasts its key', 'leases', {
-    file: 'client/lease.ts',
+    file: 'client/leases/lease.ts',
     from: ' - EARLY_MS - ',
     to: ' + 5 * EARLY_MS - ',
   }),
   mutant('application: the next holder of a lock gets the same token', 'leases', {
-    file: 'client/lease.ts',
+    file: 'client/leases/lease.ts',
     from: '{ increment: keys.token }',
     to: '{ increment: keys.token, by: 0 }',
   }),
   mutant('application: a waiter whose chain of predecessors breaks is the first', 'waiters', {
-    file: 'client/waiter.ts',
+    file: 'client/leases/waiter.ts',
     from: 'named || (await this.#findAhead(await this.#list()))',
     to: 'named',
   }),
   {
     name: 'application: a holder hands over a lock that it has lost',
-    patches: [{ file: 'client/lease.ts', from: '        { key: keys.holder, equals: value },\n', to: '' }],
+    patches: [{ file: 'client/leases/lease.ts', from: '        { key: keys.holder, equals: value },\n', to: '' }],
     detector: { by: 'test', file: 'client/lock-queue.slow.test.ts' },
   },
   mutant('application: a timer stays after it has fired', 'timers', {

@@ -35,7 +35,7 @@ export const COST: readonly Mutant[] = [
     to: 'const FORMS = 1',
   }),
   costly('the library has one group in flight', {
-    file: 'client/stream.ts',
+    file: 'client/connection/stream.ts',
     from: 'const group = this.groups[this.#sent]',
     to: 'const group = this.#sent > 0 ? undefined : this.groups[0]',
   }),

@@ -62,12 +62,12 @@ export const STREAM_RULES: readonly Mutant[] = [
     { file: RESENDS, from: '\n    this.#unpark(entry)', to: '\n    if (entry.isParked) this.#unpark(entry)' },
   ),
   tested('stream: the library renumbers a command that may have run', 'client/stream.test.ts', {
-    file: 'client/stream.ts',
+    file: 'client/connection/stream.ts',
     from: 'if (end >= this.#unusedFrom) group.first = end',
     to: 'if (end > 0) group.first = end',
   }),
   simulated('stream: a command that may have run moves to a new session', 'expiries', {
-    file: 'client/pipeline.ts',
+    file: 'client/connection/pipeline.ts',
     from: 'this.#options.session === true && !mayBeApplied',
     to: 'this.#options.session === true',
   }),

@@ -1,7 +1,7 @@
 import type { Client } from '../../../../src/client/client.ts'
 import { connectOn } from '../../../../src/client/connect.ts'
-import type { Platform } from '../../../../src/client/platform.ts'
-import type { Socket } from '../../../../src/client/socket.ts'
+import type { Platform } from '../../../../src/client/connection/platform.ts'
+import type { Socket } from '../../../../src/client/connection/socket.ts'
 import {
   ClientMessageType,
   decodeFromClient,

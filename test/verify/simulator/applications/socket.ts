@@ -1,4 +1,4 @@
-import type { Socket } from '../../../../src/client/socket.ts'
+import type { Socket } from '../../../../src/client/connection/socket.ts'
 import { urlOf } from '../../../support/clusters/members.ts'
 import type { Host } from './host.ts'
 import type { Wire } from './wire.ts'

@@ -1,8 +1,8 @@
-import type { Signals } from '../consensus/base/abort.ts'
-import type { Consistency } from '../consensus/codec/client-messages.ts'
-import { encodeGroup, MAX_GROUP_COMMANDS } from '../consensus/execution/groups.ts'
-import { errorOf, ResultReader } from '../consensus/execution/results.ts'
-import { type CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
+import type { Signals } from '../../consensus/base/abort.ts'
+import type { Consistency } from '../../consensus/codec/client-messages.ts'
+import { encodeGroup, MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
+import { errorOf, ResultReader } from '../../consensus/execution/results.ts'
+import { type CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Connection } from './connection.ts'
 
 /** The consistency mode of a command, with the token of a `min` read. */

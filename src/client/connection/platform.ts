@@ -1,4 +1,4 @@
-import { type Runtime, systemRuntime } from '../consensus/base/runtime.ts'
+import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
 import { openSocket } from './socket.ts'
 
 /** All that the client library takes from its environment. Implementations: {@link systemPlatform}, the simulator's. */

@@ -1,11 +1,11 @@
-import type { Abortable } from '../consensus/base/abort.ts'
-import { assertMaxAge } from '../consensus/base/staleness.ts'
-import { CONSISTENCIES } from '../consensus/codec/client-messages.ts'
-import { assertNames, built } from '../consensus/execution/arguments.ts'
-import { isBytes } from '../core/base/bytes.ts'
-import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
-import type { Bytes } from '../store/encoding/commands.ts'
-import { assertPrefix, type KeyRange, type PageEntry } from '../store/encoding/queries.ts'
+import type { Abortable } from '../../consensus/base/abort.ts'
+import { assertMaxAge } from '../../consensus/base/staleness.ts'
+import { CONSISTENCIES } from '../../consensus/codec/client-messages.ts'
+import { assertNames, built } from '../../consensus/execution/arguments.ts'
+import { isBytes } from '../../core/base/bytes.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import type { Bytes } from '../../store/encoding/commands.ts'
+import { assertPrefix, type KeyRange, type PageEntry } from '../../store/encoding/queries.ts'
 
 // Options and results of reads.
 

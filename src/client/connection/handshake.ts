@@ -1,6 +1,6 @@
-import { type Challenge, encodeHello, type Welcome } from '../consensus/codec/client.ts'
-import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../consensus/codec/limits.ts'
-import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
+import { type Challenge, encodeHello, type Welcome } from '../../consensus/codec/client.ts'
+import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../../consensus/codec/limits.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import {
   areEqual,
   MAX_ITERATIONS,
@@ -9,7 +9,7 @@ import {
   proveUser,
   saltedPassword,
   type UserKeys,
-} from '../store/users/credentials.ts'
+} from '../../store/users/credentials.ts'
 
 /** The option with which a follower logs in for a user, instead of a password. It is not part of the public API. */
 export const USER_KEYS: unique symbol = Symbol('user keys')

@@ -1,4 +1,4 @@
-import { union } from '../consensus/codec/token.ts'
+import { union } from '../../consensus/codec/token.ts'
 
 /** The number of connections whose tokens are kept separately. */
 const MAX_CONNECTIONS = 8

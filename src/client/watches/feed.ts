@@ -1,10 +1,10 @@
-import { RETRY_ELSEWHERE } from '../consensus/codec/client-messages.ts'
-import { assertNames, built } from '../consensus/execution/arguments.ts'
-import { closingOnReturn, type Watch } from '../consensus/execution/watch.ts'
-import { equalBytes } from '../core/base/bytes.ts'
-import { CommandError, ErrorCode } from '../core/base/errors.ts'
-import type { Bytes } from '../store/encoding/commands.ts'
-import { Collection, type Store } from './collections.ts'
+import { RETRY_ELSEWHERE } from '../../consensus/codec/client-messages.ts'
+import { assertNames, built } from '../../consensus/execution/arguments.ts'
+import { closingOnReturn, type Watch } from '../../consensus/execution/watch.ts'
+import { equalBytes } from '../../core/base/bytes.ts'
+import { CommandError, ErrorCode } from '../../core/base/errors.ts'
+import type { Bytes } from '../../store/encoding/commands.ts'
+import { Collection, type Store } from '../calls/collections.ts'
 
 // `store/json/feeds.ts` describes how a feed is stored. A position is the ID of a stream entry.
 

@@ -1,12 +1,12 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import type { Runtime, Timer } from '../consensus/base/runtime.ts'
-import { built } from '../consensus/execution/arguments.ts'
-import type { Watch } from '../consensus/execution/watch.ts'
-import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
-import type { TransactionResponse } from '../store/encoding/calls.ts'
-import type { Operation, Transaction } from '../store/encoding/commands.ts'
-import type { EntriesPage, KeysOptions, ReadOptions } from './reads.ts'
+import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
+import { built } from '../../consensus/execution/arguments.ts'
+import type { Watch } from '../../consensus/execution/watch.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import type { TransactionResponse } from '../../store/encoding/calls.ts'
+import type { Operation, Transaction } from '../../store/encoding/commands.ts'
+import type { EntriesPage, KeysOptions, ReadOptions } from '../calls/reads.ts'
 import { keepRenewing } from './renewals.ts'
 
 /**

@@ -1,12 +1,12 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import type { Runtime } from '../consensus/base/runtime.ts'
-import { equalBytes } from '../core/base/bytes.ts'
-import { type CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
-import { utf8 } from '../store/encoding/calls.ts'
-import { failureOf, ResultOutcome, readTransactionResult } from '../store/encoding/command-results.ts'
-import { type Condition, type Operation, putCommand, sequenceCommand } from '../store/encoding/commands.ts'
-import { expireCommand } from '../store/encoding/string-commands.ts'
+import type { Runtime } from '../../consensus/base/runtime.ts'
+import { equalBytes } from '../../core/base/bytes.ts'
+import { type CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { utf8 } from '../../store/encoding/calls.ts'
+import { failureOf, ResultOutcome, readTransactionResult } from '../../store/encoding/command-results.ts'
+import { type Condition, type Operation, putCommand, sequenceCommand } from '../../store/encoding/commands.ts'
+import { expireCommand } from '../../store/encoding/string-commands.ts'
 import { Elapsed, free, type LeaseKeys, type LeaseStore, MAX_TTL_MS, taking } from './lease.ts'
 import { keepRenewing } from './renewals.ts'
 

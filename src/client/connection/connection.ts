@@ -1,4 +1,4 @@
-import type { Runtime, Timer } from '../consensus/base/runtime.ts'
+import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
 import {
   ClientMessageType,
   decodeFromServer,
@@ -8,13 +8,13 @@ import {
   type Response,
   ResponseOutcome,
   type Welcome,
-} from '../consensus/codec/client.ts'
-import { BOUNDED_CLIENT_VERSION } from '../consensus/codec/limits.ts'
-import { assertNames } from '../consensus/execution/arguments.ts'
-import { encodeGroup } from '../consensus/execution/groups.ts'
-import { unpoolBacklog } from '../consensus/transport/backlog.ts'
-import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../core/base/errors.ts'
-import { frames } from '../core/codec/frame.ts'
+} from '../../consensus/codec/client.ts'
+import { BOUNDED_CLIENT_VERSION } from '../../consensus/codec/limits.ts'
+import { assertNames } from '../../consensus/execution/arguments.ts'
+import { encodeGroup } from '../../consensus/execution/groups.ts'
+import { unpoolBacklog } from '../../consensus/transport/backlog.ts'
+import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../../core/base/errors.ts'
+import { frames } from '../../core/codec/frame.ts'
 import { ClientHandshake } from './handshake.ts'
 import { type Platform, systemPlatform } from './platform.ts'
 import { bytesOf, type ClientTls, type Socket } from './socket.ts'

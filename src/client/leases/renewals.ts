@@ -1,4 +1,4 @@
-import type { Runtime, Timer } from '../consensus/base/runtime.ts'
+import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
 
 /** With this many renewals per TTL, each has about 70 % of the TTL to succeed. */
 export const RENEWALS = 5

@@ -1,5 +1,5 @@
-import type { Timer } from '../consensus/base/runtime.ts'
-import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
+import type { Timer } from '../../consensus/base/runtime.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { Connection, type ConnectionOptions, ping } from './connection.ts'
 import type { Platform } from './platform.ts'
 import type { ReplicaUrls } from './urls.ts'

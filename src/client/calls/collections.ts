@@ -1,9 +1,9 @@
-import { built } from '../consensus/execution/arguments.ts'
-import { CommandError, ErrorCode } from '../core/base/errors.ts'
-import { done, utf8 } from '../store/encoding/calls.ts'
-import type { Bytes } from '../store/encoding/commands.ts'
-import { dataCommand } from '../store/encoding/data-command.ts'
-import { pairsOf, type Reply, ReplyReader } from '../store/encoding/reply-reader.ts'
+import { built } from '../../consensus/execution/arguments.ts'
+import { CommandError, ErrorCode } from '../../core/base/errors.ts'
+import { done, utf8 } from '../../store/encoding/calls.ts'
+import type { Bytes } from '../../store/encoding/commands.ts'
+import { dataCommand } from '../../store/encoding/data-command.ts'
+import { pairsOf, type Reply, ReplyReader } from '../../store/encoding/reply-reader.ts'
 
 /** The part of the client that collections use. */
 export interface Store {

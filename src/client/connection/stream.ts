@@ -1,4 +1,4 @@
-import { renumber } from '../consensus/execution/groups.ts'
+import { renumber } from '../../consensus/execution/groups.ts'
 import type { Connection } from './connection.ts'
 import { type PendingCommand, RequestGroup } from './group.ts'
 

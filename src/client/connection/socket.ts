@@ -1,10 +1,10 @@
-import { unencrypted } from '../consensus/base/input.ts'
-import { assertNames } from '../consensus/execution/arguments.ts'
-import { checkServerIdentity } from '../consensus/tls/host-check.ts'
-import { systemSchedule } from '../consensus/transport/backoff.ts'
-import { type NetLookup, netLookup, Resolver } from '../consensus/transport/resolver.ts'
-import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
-import { MAX_FRAME_BYTES } from '../core/codec/primitives/limits.ts'
+import { unencrypted } from '../../consensus/base/input.ts'
+import { assertNames } from '../../consensus/execution/arguments.ts'
+import { checkServerIdentity } from '../../consensus/tls/host-check.ts'
+import { systemSchedule } from '../../consensus/transport/backoff.ts'
+import { type NetLookup, netLookup, Resolver } from '../../consensus/transport/resolver.ts'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { MAX_FRAME_BYTES } from '../../core/codec/primitives/limits.ts'
 
 /** The part of a WebSocket that the client uses: a browser's, or that of the package `ws`. */
 export interface Socket {

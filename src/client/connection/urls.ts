@@ -1,5 +1,5 @@
-import { isUrlList, shownAddress } from '../consensus/base/input.ts'
-import { EpaxosError } from '../core/base/errors.ts'
+import { isUrlList, shownAddress } from '../../consensus/base/input.ts'
+import { EpaxosError } from '../../core/base/errors.ts'
 
 /** The path at which clients open WebSockets, after any path that a proxy adds. */
 const PATH = '/client'
