@@ -2,8 +2,8 @@
 export const BOUNDS_MS = [0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000] as const
 
 /**
- * A histogram of durations. Each request adds a sample, which costs over ten times as much in the `Histogram` of
- * prom-client 15. That would also load the package at every start, instead of at the first scrape.
+ * A histogram of durations. Each request adds a sample, so it has no labels to look up. The `Histogram` of
+ * `@prometheus-io/client` would also load that package at every start, instead of at the first scrape.
  */
 export class DurationHistogram {
   /** Samples per bucket, not cumulative. The last entry counts the samples above all bounds. */

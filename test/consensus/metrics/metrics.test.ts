@@ -123,7 +123,7 @@ gauge epaxos_timers_pending
 histogram epaxos_response_seconds le
 `
 
-/** The process metrics from prom-client. */
+/** The process metrics from `@prometheus-io/client`. */
 const OF_PROCESS = [
   'process_cpu_seconds_total',
   'process_resident_memory_bytes',
@@ -225,6 +225,27 @@ test('a label has only the three escapes that the text format defines', async ()
   const text = await prometheusText({ cluster: 'a"b\\c\nd\te' }, numbers)
   assert.is(/^epaxos_info.*$/m.exec(text)?.[0], 'epaxos_info{cluster="a\\"b\\\\c\\nd\te"} 1')
 })
+
+test('the process metrics start no timer that wakes an idle replica, and export no empty series of one', async () => {
+  const numbers = { ...replicas.replica(0).metrics(), connections: 0, clientWebSockets: 0, clientsDropped: 0 }
+  // The first scrape of a module starts the timers, so this one is loaded again.
+  const url = new URL('../../../src/consensus/metrics/prometheus.ts?again', import.meta.url)
+  const again: { prometheusText: typeof prometheusText } = await import(url.href)
+  using intervals = recordedIntervals()
+  assert.not.match(await again.prometheusText({}, numbers), 'eventloop_utilization')
+  assert.equal(intervals.delaysMs, [2 ** 31 - 1])
+})
+
+function recordedIntervals(): Disposable & { delaysMs: number[] } {
+  const { setInterval } = globalThis
+  const delaysMs: number[] = []
+  const record = (act: () => void, ms: number) => {
+    delaysMs.push(ms)
+    return setInterval(act, ms)
+  }
+  Object.assign(globalThis, { setInterval: record })
+  return { delaysMs, [Symbol.dispose]: () => Object.assign(globalThis, { setInterval }) }
+}
 
 test('the status keeps its fields', async () => {
   const status = JSON.parse((await ask(replicas.url(0), 'GET', '/status')).text) as Status

@@ -24,6 +24,18 @@ test('without uWebSockets.js, which is optional, the server is node, and reports
   assert.match(reason, 'uWebSockets.js, which is optional, is not installed')
 })
 
+test('a uWebSockets.js that lacks a file is not reported as absent, and the reason names the file', async () => {
+  const lacking = new URL('./lacking.js', import.meta.url).href
+  const entries = [`import '${lacking}'`, `export { default } from '${lacking}'`, `await import('${lacking}')`]
+  for (const entry of [lacking, ...entries.map((text) => `data:text/javascript,${text}`)]) {
+    const load = () => loadUWebSockets(() => import(entry))
+    const { kind, reason } = await chooseServer(null, load)
+    assert.is(kind, 'node')
+    assert.match(reason, /^uWebSockets\.js is installed, but is incomplete: .*lacking\.js.*npm run uws/)
+    await rejects(chooseServer('uws', load), ['unsupported_platform', /is incomplete/])
+  }
+})
+
 test('uws that is asked for and is not installed names the documented command that installs it', async () => {
   const page = readFileSync(new URL('../../../docs/deploy.md', import.meta.url), 'utf8')
   const [, rest] = /^npm install (\S+ \S*uWebSockets\S*)$/m.exec(page) ?? []

@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict'
-import KeyvRedis from '@keyv/redis-5'
+import KeyvRedis from '@keyv/redis'
 import { createCache } from 'cache-manager'
-import { Keyv } from 'keyv-5'
+import { Keyv } from 'keyv'
 import { replicas, usually } from './usual.mjs'
 
-// With keyv 6 this version of `wrap` finds nothing that it has kept, without an error.
 const store = new KeyvRedis({ name: 'mymaster', sentinelRootNodes: replicas }, { throwOnErrors: true })
 store.on('error', () => {})
 const keyv = new Keyv({ store, namespace: 'cache-manager', throwOnErrors: true })

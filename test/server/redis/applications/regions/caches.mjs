@@ -5,10 +5,10 @@
  * The argument is JSON: `{ ports, readonly }`.
  */
 import assert from 'node:assert/strict'
-import KeyvRedis from '@keyv/redis-5'
+import KeyvRedis from '@keyv/redis'
 import { createCache } from 'cache-manager'
 import { Redis } from 'ioredis'
-import { Keyv } from 'keyv-5'
+import { Keyv } from 'keyv'
 import { createClient } from 'redis'
 
 const ROUNDS = 5
