@@ -1,6 +1,6 @@
 import { SILENT } from '../../src/consensus/node/base/logger.ts'
 import type { Respond } from '../../src/consensus/node/base/requests.ts'
-import { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
+import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
 import { MemoryCheckpoints } from '../../src/testing/memory/memory-checkpoints.ts'
 import { MemoryDisk } from '../../src/testing/memory/memory-disk.ts'
@@ -8,6 +8,7 @@ import { MemoryNetwork, MemoryTransport } from '../../src/testing/memory/memory-
 import { VirtualTime } from '../../src/testing/memory/virtual-time.ts'
 import { wasmEngine } from '../../test/support/clusters/engine-makers.ts'
 import { memberAddress, members } from '../../test/support/clusters/members.ts'
+import { testRunner } from '../../test/support/clusters/test-runner.ts'
 import { freshSeed, Random } from '../../test/support/random.ts'
 import { SimulatedProcess } from '../../test/verify/simulator/cluster/process.ts'
 
@@ -79,20 +80,26 @@ class VirtualReplica {
     }
     this.#transport = new MemoryTransport(network, { identity })
     this.machine = new KeyValueMachine(undefined, null, random.next)
-    this.member = new EpochRunner({
-      identity,
-      startNonce: new Uint8Array(16).fill(++this.#starts),
-      clock: this.process,
-      logger: SILENT,
-      engine: wasmEngine.make(REPLICAS),
-      machine: this.machine,
-      random: random.next,
-      journal: this.disk.open(),
-      checkpoints: this.checkpoints.open(),
-      transport: this.#transport,
-      requestTimeoutMs: 10_000,
-      failed: (error) => {
-        throw error
+    this.member = testRunner({
+      overrides: {
+        ownShares: { peerBytes: 0, sessionBytes: 0, journalMib: 0 },
+        clientBudgetBytes: 1 << 30,
+        defaultMemoryLimitBytes: 2 ** 33,
+
+        identity,
+        startNonce: new Uint8Array(16).fill(++this.#starts),
+        clock: this.process,
+        logger: SILENT,
+        engine: wasmEngine.make(REPLICAS),
+        machine: this.machine,
+        random: random.next,
+        journal: this.disk.open(),
+        checkpoints: this.checkpoints.open(),
+        transport: this.#transport,
+        requestTimeoutMs: 10_000,
+        failed: (error) => {
+          throw error
+        },
       },
     })
     this.member.start().catch((error) => {

@@ -1,7 +1,7 @@
 /** The memory that clients make a replica hold. `docs/limits.md` describes it for operators. */
 
 import type { LoopClock } from '../base/clock.ts'
-import { COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
+import type { CommandLimits } from '../execution/allowance.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { Flow, GIVE_UP_MS } from './flow.ts'
 import { less } from './miscounts.ts'
@@ -23,12 +23,11 @@ const CHECK_MS = 500
 export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string}`>>
 
 export interface MemoryBudgetOptions {
-  /** The bytes for all clients together; by default 1 GiB. The limit is at least three times the largest reply. */
-  readonly clientBudgetBytes?: number
+  /** The bytes for all clients together. The limit is at least three times the largest reply. */
+  readonly clientBudgetBytes: number
   /** See {@link MemoryBudget.smallBytes}; 64 KiB by default. The simulator lowers it. */
   readonly smallBytes?: number
-  /** `COMMAND_LIMITS` by default. */
-  readonly commandLimits?: Pick<CommandLimits, 'maxReplyBytes'>
+  readonly commandLimits: Pick<CommandLimits, 'maxReplyBytes'>
   /** A reservation that has waited this long is stalled. */
   readonly requestTimeoutMs: number
   readonly clock: LoopClock
@@ -216,7 +215,8 @@ export class MemoryBudget {
 
   /** @param queue returns that of the current epoch */
   constructor(options: MemoryBudgetOptions, queue: () => WriteQueue = () => NO_QUEUE) {
-    const { clientBudgetBytes = 1 << 30, commandLimits: { maxReplyBytes } = COMMAND_LIMITS, clock } = options
+    const { clientBudgetBytes, clock } = options
+    const { maxReplyBytes } = options.commandLimits
     this.#clock = clock
     this.scheduler = new Scheduler(clock, () => queue().pipelineRoom)
     this.uploads = new Uploads(clock, () => queue().writeRoom)

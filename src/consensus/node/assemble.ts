@@ -8,6 +8,7 @@ import type { Clock } from '../base/clock.ts'
 import type { Runtime } from '../base/runtime.ts'
 import { claim, withdrawClaim } from '../execution/capabilities.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
+import type { StateMachine } from '../execution/machine.ts'
 import { trySnapshot } from '../execution/machine-snapshot.ts'
 import { DEFAULT_JOURNAL } from '../storage/journal.ts'
 import { DISK_SHARES } from '../system/disk-shares.ts'
@@ -24,6 +25,7 @@ import { storeInitialState } from './checkpoints/initial-state.ts'
 import { CHECKPOINT_LIMITS, type CheckpointLimits } from './checkpoints/write-checkpoint.ts'
 import { closeDisk, type Disk } from './disk.ts'
 import { EpochRunner } from './epochs/epoch-runner.ts'
+import type { EpochRunnerOptions } from './epochs/epoch-runner-options.ts'
 import type { FollowSettings } from './followers/options.ts'
 import { asMember, firstOf } from './identity/bootstrap-guard.ts'
 import { assertRuntime, RUNTIME } from './identity/runtimes.ts'
@@ -66,6 +68,14 @@ export interface FollowerParts extends Pick<ReplicaParts, 'options' | 'security'
 }
 
 export type AnyParts = ReplicaParts | FollowerParts
+
+/**
+ * The parts that the runner of a member needs.
+ * @internal
+ */
+export interface RunnerParts extends Omit<ReplicaParts, 'clock' | 'runtime' | 'platform'> {
+  readonly platform: Pick<ReplicaPlatform, 'clock' | 'random' | 'randomBytes' | 'loadEngine' | 'transport'>
+}
 
 /** Opens what a replica needs and passes it to `construct`. Closes the directory and the machine if anything throws. */
 export async function assemble<Made>(options: ReplicaOptions, construct: (parts: AnyParts) => Made): Promise<Made> {
@@ -153,10 +163,15 @@ export function memberService(parts: ReplicaParts, failed: (error: Error) => voi
   const { options, server, security, disk } = parts
   const journals = { journal: disk?.journal.kind ?? null, namedJournal: options.journal }
   const stack = { server: server.kind, serverReason: server.reason, directory: disk?.directory }
-  return new ReplicaService(createRunner(parts, failed), { ...options, ...journals, ...stack, security })
+  const runner = new EpochRunner(runnerOptions(parts, failed))
+  return new ReplicaService(runner, { ...options, ...journals, ...stack, security })
 }
 
-function createRunner(parts: ReplicaParts, failed: (error: Error) => void): EpochRunner {
+/**
+ * Derives the options of a member's runner from its parts, and creates its transport.
+ * @internal
+ */
+export function runnerOptions(parts: RunnerParts, failed: (error: Error) => void): EpochRunnerOptions<StateMachine> {
   const { options, self, engine, server, security, disk, epochStart, platform } = parts
   const { machine, secret, logger, requestTimeoutMs, sessionTtlMs, backlogLimitBytes, upgradeAfterMs } = options
   const initialMember = identityOf(parts)
@@ -172,7 +187,7 @@ function createRunner(parts: ReplicaParts, failed: (error: Error) => void): Epoc
   const links = { identity, listen, peers, namedHosts, secret, tls: security.tls, server }
   const { budgetBytes, sessionBytes } = memoryShares(options.availableMemoryBytes)
   const diskSessionBytes = Math.floor(DISK_SHARES.sessions * (disk?.space.totalBytes ?? Number.POSITIVE_INFINITY))
-  return new EpochRunner({
+  return {
     identity,
     epochStart,
     // Restoring a backup bootstraps a new cluster, even if the old one is still running.
@@ -185,13 +200,13 @@ function createRunner(parts: ReplicaParts, failed: (error: Error) => void): Epoc
     ...(disk !== null && {
       needs: disk.directory,
       pendingUpgrade: disk.pendingUpgrade,
-      directory: disk.directory.path,
       checkpoints: disk.checkpoints,
       openInitialState: disk.openInitialState,
       space: disk.space,
-      files: disk.files,
       checkpointLimits: checkpointLimits(options, disk.space),
     }),
+    // A directory in memory has no files to watch, and no path at which poison commands could be recorded.
+    ...(disk?.files !== undefined && { files: disk.files, directory: disk.directory.path }),
     transport: platform.transport(links),
     clock: platform.clock,
     random: platform.random,
@@ -214,10 +229,10 @@ function createRunner(parts: ReplicaParts, failed: (error: Error) => void): Epoc
     upgradeAfterMs,
     forwarding: options.forwarding,
     failed,
-  })
+  }
 }
 
-function identityOf({ options, self, disk, platform }: ReplicaParts): Identity {
+function identityOf({ options, self, disk, platform }: RunnerParts): Identity {
   const { members, id } = self
   const { cluster, clientUrl, known, upgradeAfterMs, machine } = options
   const autoUpgrade = upgradeAfterMs < Number.POSITIVE_INFINITY
@@ -268,7 +283,7 @@ function bootstrapRefusal(options: ResolvedOptions, { address, members }: LocalN
 
 /** @param members null for a learner, which does not use its engine yet */
 function makeEngine(
-  platform: ReplicaPlatform,
+  platform: Pick<ReplicaPlatform, 'loadEngine'>,
   { engine }: ResolvedOptions,
   members: Membership | null,
 ): Promise<Engine> {

@@ -22,7 +22,7 @@ export interface Surroundings {
   readonly random: Random
 }
 
-const NO_SERVER: ChosenServer = {
+export const NO_SERVER: ChosenServer = {
   kind: 'node',
   reason: 'the network is in memory',
   open() {

@@ -67,7 +67,8 @@ export class MemoryDirectory {
   }
 }
 
-function directoryOf(path: string, identity: { owner: IdentityFile }): Disk['directory'] {
+/** Returns a directory that keeps its identity file in `identity.owner`. */
+export function directoryOf(path: string, identity: { owner: IdentityFile }): Disk['directory'] {
   return {
     path,
     incarnation: Buffer.from(identity.owner.incarnation, 'hex'),

@@ -4,8 +4,9 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { type Account, CONNECTION_BYTES, MemoryBudget, NO_QUEUE } from '../../../src/consensus/flow/memory-budget.ts'
+import { type Account, CONNECTION_BYTES, NO_QUEUE } from '../../../src/consensus/flow/memory-budget.ts'
 import { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
+import { testBudget } from '../../support/clusters/test-budget.ts'
 
 const test = suite('the memory budget')
 
@@ -16,7 +17,7 @@ function setUp(iterationMs = 0, writeRoom = NO_QUEUE.writeRoom) {
   const time = new VirtualTime()
   const after = (ms: number, act: () => void) => time.after(Math.max(ms, iterationMs), act)
   const clock = { now: () => time.now, soon: (act: () => void) => time.after(0, act), after }
-  const budget = new MemoryBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock }, () => ({
+  const budget = testBudget({ clientBudgetBytes: 96 * MIB, requestTimeoutMs: 2000, clock }, () => ({
     ...NO_QUEUE,
     writeRoom,
   }))
@@ -202,7 +203,7 @@ test('a double release fails a test, but a replica only warns', () => {
   const run = (prelude: string) => {
     const program = `${prelude}
       const { MemoryBudget } = await import(${url('../../../src/consensus/flow/memory-budget.ts')})
-      const account = new MemoryBudget({}).open()
+      const account = new MemoryBudget({ commandLimits: {} }).open()
       account.take(5)
       account.release(5)
       account.release(5)`

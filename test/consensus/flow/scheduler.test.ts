@@ -3,10 +3,11 @@ import * as assert from 'uvu/assert'
 import type { LoopClock } from '../../../src/consensus/base/clock.ts'
 import { Contender, FairQueue } from '../../../src/consensus/flow/fair-queue.ts'
 import { Flow } from '../../../src/consensus/flow/flow.ts'
-import { MemoryBudget, NO_QUEUE } from '../../../src/consensus/flow/memory-budget.ts'
+import { NO_QUEUE } from '../../../src/consensus/flow/memory-budget.ts'
 import { Scheduler } from '../../../src/consensus/flow/scheduler.ts'
 import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_WORK } from '../../../src/consensus/flow/work.ts'
 import { VirtualTime } from '../../../src/testing/memory/virtual-time.ts'
+import { testBudget } from '../../support/clusters/test-budget.ts'
 import { withholdQuanta } from '../../support/quanta.ts'
 
 const test = suite('the scheduler')
@@ -21,7 +22,7 @@ function setUp(pipelineRoom = NO_QUEUE.pipelineRoom) {
   let idleMs = 0
   const soon = (action: () => void) => time.after(0, action)
   const clock = { now: () => time.now, idle: () => idleMs, soon, after: time.after.bind(time) }
-  const budget = new MemoryBudget({ requestTimeoutMs: 2000, clock }, () => ({ ...NO_QUEUE, pipelineRoom }))
+  const budget = testBudget({ requestTimeoutMs: 2000, clock }, () => ({ ...NO_QUEUE, pipelineRoom }))
   const { scheduler } = budget
   /** Lets time pass in turns of 10 ms, of which the event loop is idle for this share. */
   const pass = async (ms: number, { isLagging = true, idleShare = 0 } = {}) => {

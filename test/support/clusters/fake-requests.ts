@@ -1,9 +1,8 @@
+import { COMMAND_LIMITS } from '../../../src/consensus/execution/allowance.ts'
 import { Status as ResultStatus, ResultWriter } from '../../../src/consensus/execution/results.ts'
-import { MemoryBudget } from '../../../src/consensus/flow/memory-budget.ts'
 import { METRICS } from '../../../src/consensus/metrics/definitions.ts'
 import { DurationHistogram } from '../../../src/consensus/metrics/durations.ts'
 import { type Metrics, statusOf } from '../../../src/consensus/metrics/metrics.ts'
-import { realClock } from '../../../src/consensus/node/base/clock.ts'
 import { Drain } from '../../../src/consensus/node/base/drain.ts'
 import { Listeners } from '../../../src/consensus/node/base/listeners.ts'
 import { SILENT } from '../../../src/consensus/node/base/logger.ts'
@@ -25,6 +24,7 @@ import { Security } from '../../../src/consensus/node/base/security.ts'
 import { readU32 } from '../../../src/core/base/bytes.ts'
 import { OWN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { testBudget } from './test-budget.ts'
 
 const PUT_DONE = Uint8Array.of(0)
 
@@ -42,7 +42,7 @@ export class FakeRequests implements Requests {
   readonly notices = { last: null, has: () => true, hasLast: () => false }
   readonly events = new Listeners()
   readonly drain = new Drain()
-  readonly maxAllowances = new MaxAllowances()
+  readonly maxAllowances = new MaxAllowances(COMMAND_LIMITS)
   id: number | null
   clusterId: string | null = 'c1'
   clientUrl = ''
@@ -51,7 +51,7 @@ export class FakeRequests implements Requests {
   readonly isChanging = false
   readonly security = new Security(null, SILENT)
   readonly requestTimeoutMs = 2000
-  readonly budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: this.requestTimeoutMs })
+  readonly budget = testBudget({ requestTimeoutMs: this.requestTimeoutMs })
   readonly machine = new KeyValueMachine()
   version = '1.2.0'
   format = 10

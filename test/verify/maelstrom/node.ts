@@ -5,8 +5,7 @@ import { Shutdown } from '../../../src/cli/base/stop.ts'
 import { NONCE_BYTES } from '../../../src/consensus/codec/limits.ts'
 import { encodeGroup } from '../../../src/consensus/execution/groups.ts'
 import { onlyResult } from '../../../src/consensus/execution/results.ts'
-import { realClock } from '../../../src/consensus/node/base/clock.ts'
-import { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
+import type { EpochRunner } from '../../../src/consensus/node/epochs/epoch-runner.ts'
 import {
   helloText,
   readHello,
@@ -15,13 +14,16 @@ import {
   welcomeText,
 } from '../../../src/consensus/transport/handshake.ts'
 import { claimOf, refusalOfDialled, refusalOfDialler } from '../../../src/consensus/transport/handshake-rules.ts'
-import type { Claim, Identity, Transport, TransportHandlers } from '../../../src/consensus/transport/transport.ts'
+import type {
+  Claim,
+  Identity,
+  MemberIdentity,
+  Transport,
+  TransportHandlers,
+} from '../../../src/consensus/transport/transport.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../../src/core/base/errors.ts'
-import { INCARNATION_BYTES, START_NONCE_BYTES } from '../../../src/core/codec/primitives/limits.ts'
-import { loadEngine, ReferenceEngine } from '../../../src/core/engine/index.ts'
-import { initialMembership } from '../../../src/core/protocol/membership.ts'
 import { MAX_REPLICAS } from '../../../src/core/protocol/quorums.ts'
-import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
+import { testRunner } from '../../support/clusters/test-runner.ts'
 import {
   type Body,
   MaelstromCode,
@@ -113,24 +115,21 @@ class MaelstromNode {
     const id = nodes.indexOf(name)
     if (id < 0 || nodes.length > MAX_REPLICAS) throw malformed(`1 to ${MAX_REPLICAS} nodes, this one among them`)
     this.#name = name
-    const replicas = nodes.length
-    const engine = this.#settings.engine === 'wasm' ? await loadEngine({ replicas }) : new ReferenceEngine(replicas)
-    const incarnation = randomBytes(INCARNATION_BYTES)
-    const members = initialMembership(nodes)
-    const identity = { cluster: 'maelstrom', members, id, incarnation, address: '', clientUrl: '' }
-    const transport = new MaelstromTransport({ nodes, identity, say: (dest, body) => this.#say(dest, body) })
-    const member = new EpochRunner({
-      identity,
-      engine,
-      transport,
-      requestTimeoutMs: this.#settings.requestTimeoutMs,
-      failed: this.#failed,
-      logger: { info: () => {}, warn: complain, error: complain },
-      startNonce: randomBytes(START_NONCE_BYTES),
-      machine: new KeyValueMachine(),
-      journal: null,
-      clock: realClock,
+    let transport: MaelstromTransport | null = null
+    const member = testRunner({
+      ...this.#settings,
+      id,
+      replicas: nodes.length,
+      cluster: 'maelstrom',
+      transport: ({ identity }) => {
+        const say = (dest: string, body: Body) => this.#say(dest, body)
+        transport = new MaelstromTransport({ nodes, identity: identity as MemberIdentity, say })
+        return transport
+      },
       random: Math.random,
+      randomBytes,
+      logger: { info: () => {}, warn: complain, error: complain },
+      onFailure: this.#failed,
     })
     await member.start()
     this.#transport = transport

@@ -1,4 +1,4 @@
-import { type Allowance, COMMAND_LIMITS, type CommandLimits, NO_LIMITS } from '../../execution/allowance.ts'
+import { type Allowance, type CommandLimits, NO_LIMITS } from '../../execution/allowance.ts'
 import { type ExceededCounts, MAX_GROUP_RESULT_BYTES, noneExceeded } from '../../execution/results.ts'
 
 /** The most that a command may use at this replica, and how often commands have needed more. It outlives epochs. */
@@ -10,7 +10,7 @@ export class MaxAllowances {
   #large = NO_LIMITS
   #standard = NO_LIMITS
 
-  constructor(limits = COMMAND_LIMITS) {
+  constructor(limits: CommandLimits) {
     this.limits = this.#configured = limits
     this.#update()
   }

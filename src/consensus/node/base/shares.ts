@@ -1,9 +1,6 @@
 import type { Membership } from '../../../core/protocol/membership.ts'
 import type { Shares } from '../../../core/protocol/messages.ts'
 
-/** The shares of a replica whose memory and disk are not limited. */
-export const NO_SHARES: Shares = { peerBytes: 0, sessionBytes: 0, journalMib: 0 }
-
 /** A loss makes a Redis port send several notices at once. If those did not fit, the loss would repeat for ever. */
 const MIN_RETAINED_NOTICE_BYTES = 4 << 10
 const MAX_RETAINED_NOTICE_BYTES = 32 << 20
@@ -22,7 +19,7 @@ export class ClusterShares implements Shares {
   /** The shares of the other members, by id. */
   readonly #peers = new Map<number, Shares>()
 
-  constructor(own = NO_SHARES) {
+  constructor(own: Shares) {
     this.own = own
     this.#update()
   }

@@ -11,39 +11,38 @@ import type { PendingUpgradeStore } from '../../storage/pending-upgrade.ts'
 import type { RequiredFiles } from '../../storage/required-files.ts'
 import type { Identity, Transport } from '../../transport/transport.ts'
 import type { EpochStart } from '../checkpoints/epoch-start.ts'
+import type { MemoryLimitOptions } from '../limits/memory-limit.ts'
 import type { NodeOptions } from '../member/member-options.ts'
 import type { RequiredVersion } from './upgrade.ts'
 
 export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   extends NodeOptions,
-    Pick<MemoryBudgetOptions, 'clientBudgetBytes' | 'smallBytes'> {
+    Pick<MemoryBudgetOptions, 'clientBudgetBytes' | 'smallBytes'>,
+    Pick<MemoryLimitOptions, 'memoryLimitBytes' | 'defaultMemoryLimitBytes'> {
   /** The runner puts the machine behind a gate, and its parts get only that. */
   readonly machine: Machine
   /** The identity in the epoch that {@link newestEpochStart} returns, or that of a learner. */
   readonly identity: Identity
   /** The result of {@link newestEpochStart} for the data directory. */
-  readonly epochStart?: EpochStart | null
+  readonly epochStart: EpochStart | null
   /** A transport that is not started yet, created with this identity and, after epoch 0, with {@link peersIn}. */
   readonly transport: Transport
-  /** The version that the data directory requires; absent for durability "memory" and in tests. */
+  /** The version that the data directory requires; absent for durability "memory". */
   readonly needs?: RequiredVersion
   /** The files that the next start needs; not watched if absent. */
-  readonly files?: RequiredFiles | undefined
-  /** The limits on each command that this replica accepts; `COMMAND_LIMITS` by default. */
-  readonly commandLimits?: CommandLimits
-  /** See `ReplicaOptions.workCredit`; true by default. */
-  readonly workCredit?: boolean
-  /** See `MemoryLimitOptions` for both. */
-  readonly memoryLimitBytes?: number | null
-  readonly defaultMemoryLimitBytes?: number
-  /** The shares of this replica's memory; not limited by default. */
-  readonly ownShares?: Shares
-  /** The delay of an automatic upgrade after all members support a newer version; a day by default. */
-  readonly upgradeAfterMs?: number
+  readonly files?: RequiredFiles
+  /** The limits on each command that this replica accepts. */
+  readonly commandLimits: CommandLimits
+  /** See `ReplicaOptions.workCredit`. */
+  readonly workCredit: boolean
+  /** The shares of this replica's memory and disk. */
+  readonly ownShares: Shares
+  /** The delay of an automatic upgrade after all members support a newer version. */
+  readonly upgradeAfterMs: number
   /** Where that delay is counted across restarts; only in memory if absent. */
   readonly pendingUpgrade?: PendingUpgradeStore
   /** Creates the engine for a later epoch; the first one uses `engine`. */
-  readonly makeEngine?: (members: Membership) => Promise<Engine>
+  readonly makeEngine: (members: Membership) => Promise<Engine>
 }
 
 /** Derives a start nonce: each epoch and each bootstrap attempt counts as a separate start. */

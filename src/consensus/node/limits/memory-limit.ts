@@ -29,10 +29,10 @@ const STRETCH = 8 / 5
 const SILENCE_MS = 3000
 
 export interface MemoryLimitOptions {
-  /** See `ReplicaOptions.memoryLimitBytes`; null or absent for the default. */
-  readonly memoryLimitBytes?: number | null
-  /** The most that fits into the memory; by default the highest possible limit. The disk may lower it. */
-  readonly defaultMemoryLimitBytes?: number
+  /** See `ReplicaOptions.memoryLimitBytes`; null for the default. */
+  readonly memoryLimitBytes: number | null
+  /** The most that fits into the memory. The disk may lower it. */
+  readonly defaultMemoryLimitBytes: number
   readonly space?: { readonly totalBytes?: number }
 }
 
@@ -75,7 +75,7 @@ export class MemoryLimit implements TurnPart {
   #bytes = 0
   #wasFull = false
 
-  constructor(machine: Pick<StateMachine, 'sizes'>, logger: Logger, options: MemoryLimitOptions = {}) {
+  constructor(machine: Pick<StateMachine, 'sizes'>, logger: Logger, options: MemoryLimitOptions) {
     this.#machine = machine
     this.#logger = logger
     this.#options = options
@@ -106,7 +106,7 @@ export class MemoryLimit implements TurnPart {
   }
 
   #deriveOwn(): void {
-    const { memoryLimitBytes = null, defaultMemoryLimitBytes = MAX_MEMORY_LIMIT_BYTES, space } = this.#options
+    const { memoryLimitBytes, defaultMemoryLimitBytes, space } = this.#options
     const diskBytes = space?.totalBytes
     const capBytes = Math.floor(DISK_SHARES.data * (diskBytes ?? Number.POSITIVE_INFINITY))
     const explicitBytes = this.#overrideBytes ?? memoryLimitBytes

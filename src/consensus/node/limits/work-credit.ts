@@ -24,7 +24,7 @@ export class WorkCredit {
   /** When each message was last logged, in ms. */
   readonly #loggedMs = new Map<string, number>()
 
-  constructor(clock: Pick<Clock, 'now'>, logger: Logger, isEnabled = true) {
+  constructor(clock: Pick<Clock, 'now'>, logger: Logger, isEnabled: boolean) {
     this.#clock = clock
     this.#logger = logger
     this.#closedUntilMs = isEnabled ? 0 : Number.POSITIVE_INFINITY

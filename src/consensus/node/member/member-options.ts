@@ -62,8 +62,8 @@ export interface NodeOptions {
   readonly timing?: Timing
   /** See {@link WINDOW}, which is the default. */
   readonly window?: number
-  /** Whether contended keys are steered to one member across regions; true by default. */
-  readonly forwarding?: boolean
+  /** Whether contended keys are steered to one member across regions. */
+  readonly forwarding: boolean
   /** See {@link CoreOptions.slotsAhead}. */
   readonly slotsAhead?: number
   /** See {@link CoreOptions.wideAreaMs}. */
@@ -78,10 +78,10 @@ export interface NodeOptions {
   readonly workPerTurn?: number
   /** The limits of the session registry; they must be equal on all replicas. */
   readonly sessionLimits?: SessionLimits
-  /** The minimum time for which a session is kept after its last use; {@link SESSION_TTL_MS} by default. */
-  readonly sessionTtlMs?: number
-  /** The maximum backlog for down members, in bytes; {@link BACKLOG_LIMIT_BYTES} by default, 0 for no limit. */
-  readonly backlogLimitBytes?: number
+  /** The minimum time for which a session is kept after its last use. */
+  readonly sessionTtlMs: number
+  /** The maximum backlog for down members, in bytes; 0 for no limit. */
+  readonly backlogLimitBytes: number
   /** Called once on a fatal error: storage failed, the peers refused the member, or an invariant was violated. */
   readonly failed: (error: Error) => void
 }

@@ -1,8 +1,7 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { Clock } from '../../../../src/consensus/base/clock.ts'
-import { type Account, MemoryBudget } from '../../../../src/consensus/flow/memory-budget.ts'
-import { realClock } from '../../../../src/consensus/node/base/clock.ts'
+import type { Account } from '../../../../src/consensus/flow/memory-budget.ts'
 import {
   type FeedingMember,
   FollowerFeed,
@@ -10,13 +9,14 @@ import {
 } from '../../../../src/consensus/node/followers/follower-feed.ts'
 import { encodeFollowRequest, type FollowRequest } from '../../../../src/consensus/node/followers/messages.ts'
 import { initialMembership } from '../../../../src/core/protocol/membership.ts'
+import { testBudget } from '../../../support/clusters/test-budget.ts'
 
 const test = suite('followers that fall silent while their connections stay open')
 
 function setUp() {
   let [nowMs, beat, pinned] = [0, () => {}, 0]
   const clock = { now: () => nowMs, after() {}, every: (_: number, action: () => void) => (beat = action) }
-  const memoryBudget = new MemoryBudget({ requestTimeoutMs: 1000, clock: realClock })
+  const memoryBudget = testBudget({ requestTimeoutMs: 1000 })
   const feed = new FollowerFeed({
     node: { notReady: null },
     clock: clock as unknown as Clock,

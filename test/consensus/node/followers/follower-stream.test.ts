@@ -1,16 +1,15 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
-import { MemoryBudget } from '../../../../src/consensus/flow/memory-budget.ts'
-import { realClock } from '../../../../src/consensus/node/base/clock.ts'
 import { FollowerLog } from '../../../../src/consensus/node/followers/follower-log.ts'
 import { FollowerStream } from '../../../../src/consensus/node/followers/follower-stream.ts'
 import { decodePiece, EntryKind, MAX_CREDITS } from '../../../../src/consensus/node/followers/messages.ts'
+import { testBudget } from '../../../support/clusters/test-budget.ts'
 import { throws } from '../../../support/throws.ts'
 
 const test = suite('the stream of a follower')
 
 function setUp() {
-  const budget = new MemoryBudget({ requestTimeoutMs: 1000, clock: realClock })
+  const budget = testBudget({ requestTimeoutMs: 1000 })
   let slot = 0
   const log = new FollowerLog(budget.open(), 2 << 20, () => ({ epoch: 0, executed: { prefix: [slot], runs: [] } }))
   const account = budget.open()

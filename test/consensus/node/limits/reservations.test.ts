@@ -12,10 +12,14 @@ const LIMIT = 96 * MIB
 
 const machineOf = (liveBytes: number) => ({ sizes: { liveBytes, resultBytes: () => 0 } })
 
+function configured(memoryLimitBytes: number) {
+  return { memoryLimitBytes, defaultMemoryLimitBytes: LIMIT }
+}
+
 /** One of three members, whose state has this size. */
 function member(liveBytes: number) {
   const machine = machineOf(liveBytes)
-  const reservations = new Reservations(new MemoryLimit(machine, SILENT, { memoryLimitBytes: LIMIT }), 3)
+  const reservations = new Reservations(new MemoryLimit(machine, SILENT, configured(LIMIT)), 3)
   /** Runs a write that grows the state by `bytes`; returns whether it was allowed to. */
   const write = (bytes: number, requester: Requester) => {
     const grant = reservations.grant(4 * Math.abs(bytes), Math.max(bytes, 0), requester) as Grant
@@ -96,13 +100,13 @@ test('a producer that connects once per job gets one credit, and a worker gets a
 })
 
 test('no limit applies to a state machine that does not report its size', () => {
-  const limit = new MemoryLimit({}, SILENT, { memoryLimitBytes: 1 })
+  const limit = new MemoryLimit({}, SILENT, configured(1))
   assert.is(new Reservations(limit, 3).grant(MIB, 0, ANY_REQUESTER)?.bytes, Number.POSITIVE_INFINITY)
   assert.is(limit.metrics.memoryLimitBytes, null)
 })
 
 test('the limit of a member counts until the member is removed', () => {
-  const limit = new MemoryLimit(machineOf(0), SILENT, { memoryLimitBytes: LIMIT })
+  const limit = new MemoryLimit(machineOf(0), SILENT, configured(LIMIT))
   limit.heard(1, { memoryLimit: 2 * LIMIT, diskLimit: 0 })
   limit.heard(2, { memoryLimit: MIB, diskLimit: 0 })
   limit.keepOnly(initialMembership(['a:1', 'b:1', 'c:1']), 0)
@@ -113,7 +117,7 @@ test('the limit of a member counts until the member is removed', () => {
 
 test('a disk counts until the data exceed its limit and the reserve; the memory of its member always counts', () => {
   const machine = machineOf(0)
-  const limit = new MemoryLimit(machine, SILENT, { memoryLimitBytes: 4000 })
+  const limit = new MemoryLimit(machine, SILENT, configured(4000))
   limit.keepOnly(initialMembership(['a:1', 'b:1', 'c:1']), 0)
   limit.heard(1, { memoryLimit: 4000, diskLimit: 2400 })
   limit.heard(2, { memoryLimit: 1600, diskLimit: 800 })
@@ -130,7 +134,7 @@ test('the log reports once that the cluster is full, and once that it has room a
   const lines: string[] = []
   const machine = machineOf(0)
   const logger = { ...SILENT, warn: (_: object, line: string) => lines.push(line) }
-  const limit = new MemoryLimit(machine, logger, { memoryLimitBytes: 1000 })
+  const limit = new MemoryLimit(machine, logger, configured(1000))
   for (const bytes of [980, 999, 980, 1010, 900, 980]) {
     machine.sizes.liveBytes = bytes
     limit.poll(0)
@@ -142,7 +146,11 @@ test('the disk caps the default limit, also after it has grown; an explicit limi
   const lines: object[] = []
   const space = { totalBytes: 512 * MIB }
   const logger = { ...SILENT, warn: (fields: object) => lines.push(fields) }
-  const limit = new MemoryLimit(machineOf(0), logger, { defaultMemoryLimitBytes: 200 * MIB, space })
+  const limit = new MemoryLimit(machineOf(0), logger, {
+    memoryLimitBytes: null,
+    defaultMemoryLimitBytes: 200 * MIB,
+    space,
+  })
   const state = () => [limit.bytes / MIB, limit.metrics.memoryLimitedByDisk, limit.warning !== null]
   const growTo = (mib: number) => {
     space.totalBytes = mib * MIB

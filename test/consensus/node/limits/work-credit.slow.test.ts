@@ -110,7 +110,7 @@ test('a restart resets it, and the replay costs none', async () => {
 test('neither the savings nor the debt exceed one full credit, and each message is logged once in 10 s', () => {
   let nowMs = 0
   const lines: string[] = []
-  const credit = new WorkCredit({ now: () => nowMs }, { ...SILENT, warn: (_, message) => lines.push(message) })
+  const credit = new WorkCredit({ now: () => nowMs }, { ...SILENT, warn: (_, message) => lines.push(message) }, true)
   const minutesAfter = (...shares: number[]) => {
     for (const creditShare of shares) credit.record({ work: 0, creditShare, exceeded: null }, () => '')
     return credit.waitMs / MINUTE_MS

@@ -3,7 +3,7 @@ import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import type { Backup, Consistency, Respond } from '../../../../src/consensus/node/base/requests.ts'
 import { type EpochStart, peersIn } from '../../../../src/consensus/node/checkpoints/epoch-start.ts'
 import type { ClientRequests, ServingParts } from '../../../../src/consensus/node/clients/client-requests.ts'
-import { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
+import type { EpochRunner } from '../../../../src/consensus/node/epochs/epoch-runner.ts'
 import type { RequiredVersion } from '../../../../src/consensus/node/epochs/upgrade.ts'
 import { asMember, firstOf } from '../../../../src/consensus/node/identity/bootstrap-guard.ts'
 import type { CheckpointStore } from '../../../../src/consensus/storage/checkpoints.ts'
@@ -12,6 +12,7 @@ import { type ClusterVersion, isSameClusterVersion, supports } from '../../../..
 import type { Message } from '../../../../src/core/protocol/messages.ts'
 import { MemoryTransport } from '../../../../src/testing/memory/memory-links.ts'
 import { memberAddress, urlOf } from '../../../support/clusters/members.ts'
+import { testRunner } from '../../../support/clusters/test-runner.ts'
 import type { Random } from '../../../support/random.ts'
 import { ReleaseWatch } from '../checks/release-watch.ts'
 import { Violation } from '../checks/violation.ts'
@@ -149,51 +150,58 @@ export class ReplicaRun {
     const demanding = this.machine instanceof DemandingMachine ? this.machine : null
     if (demanding !== null) demanding.host = hostOf(world, this)
     let hasFailed = false
-    this.runner = new EpochRunner({
-      identity,
-      epochStart: newest?.start ?? null,
-      startNonce: this.startNonce,
-      engine: members === null ? world.makeEngine(1) : this.#watch.prepare(members).engine,
-      makeEngine: async (next) => this.#watch.prepare(next).engine,
+    this.runner = testRunner({
       machine: this.releases.machine,
-      needs: this.#needs,
-      journal: sabotage.journal?.(opened, this.process) ?? opened,
-      checkpoints: this.#watch.checkpoints(store),
-      ...(demanding !== null && { openInitialState: initialStateOf(world) }),
-      checkpointLimits: world.checkpointLimits,
-      ...(this.space !== null && { space: this.space }),
-      transport: this.#watch.transport(this.#transport),
-      clock: this.process,
-      random: stream(options.seed, `jitter ${id} ${number}`).next,
-      logger: {
-        ...SILENT,
-        info: (_, message) => this.#watch.logged(message),
-        warn: (_, message) => {
-          this.#watch.logged(message)
-          handlers.warned(message)
+      overrides: {
+        ownShares: { peerBytes: 0, sessionBytes: 0, journalMib: 0 },
+        clientBudgetBytes: 1 << 30,
+        defaultMemoryLimitBytes: 2 ** 33,
+
+        identity,
+        epochStart: newest?.start ?? null,
+        startNonce: this.startNonce,
+        engine: members === null ? world.makeEngine(1) : this.#watch.prepare(members).engine,
+        makeEngine: async (next) => this.#watch.prepare(next).engine,
+        machine: this.releases.machine,
+        needs: this.#needs,
+        journal: sabotage.journal?.(opened, this.process) ?? opened,
+        checkpoints: this.#watch.checkpoints(store),
+        ...(demanding !== null && { openInitialState: initialStateOf(world) }),
+        checkpointLimits: world.checkpointLimits,
+        ...(this.space !== null && { space: this.space }),
+        transport: this.#watch.transport(this.#transport),
+        clock: this.process,
+        random: stream(options.seed, `jitter ${id} ${number}`).next,
+        logger: {
+          ...SILENT,
+          info: (_, message) => this.#watch.logged(message),
+          warn: (_, message) => {
+            this.#watch.logged(message)
+            handlers.warned(message)
+          },
         },
-      },
-      requestTimeoutMs: options.requestTimeoutMs,
-      timing: options.timing,
-      workPerTurn: options.workPerTurn,
-      window: options.window,
-      slotsAhead: options.slotsAhead,
-      // The threshold is lower than the shipped one, so that many ordinary runs forward batches too.
-      wideAreaMs: 5,
-      ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
-      behindBytes: options.network.behindBytes,
-      largeBytes: options.network.largeBytes,
-      ...limitsOf(world, id),
-      ...sharesOf(world, id, directory.space),
-      ...budgetOf(world),
-      sessionLimits: options.sessions,
-      sessionTtlMs: options.sessionTtlMs,
-      ...(options.changes !== undefined && { backlogLimitBytes: options.changes.backlogLimitBytes }),
-      ...(options.upgrades !== undefined && { upgradeAfterMs: options.upgrades.afterMs }),
-      ...(newcomer !== null && { bootstrapGuard: newcomer }),
-      failed: (error) => {
-        hasFailed = true
-        handlers.stopped(error)
+        requestTimeoutMs: options.requestTimeoutMs,
+        timing: options.timing,
+        workPerTurn: options.workPerTurn,
+        window: options.window,
+        slotsAhead: options.slotsAhead,
+        // The threshold is lower than the shipped one, so that many ordinary runs forward batches too.
+        wideAreaMs: 5,
+        ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
+        behindBytes: options.network.behindBytes,
+        largeBytes: options.network.largeBytes,
+        ...limitsOf(world, id),
+        ...sharesOf(world, id, directory.space),
+        ...budgetOf(world),
+        sessionLimits: options.sessions,
+        sessionTtlMs: options.sessionTtlMs,
+        ...(options.changes !== undefined && { backlogLimitBytes: options.changes.backlogLimitBytes }),
+        ...(options.upgrades !== undefined && { upgradeAfterMs: options.upgrades.afterMs }),
+        ...(newcomer !== null && { bootstrapGuard: newcomer }),
+        failed: (error) => {
+          hasFailed = true
+          handlers.stopped(error)
+        },
       },
     })
     liftWhenHealed(world, this.runner.shared.maxAllowances)

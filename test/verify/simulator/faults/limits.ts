@@ -1,7 +1,6 @@
-import type { CommandLimits } from '../../../../src/consensus/execution/allowance.ts'
+import { COMMAND_LIMITS, type CommandLimits } from '../../../../src/consensus/execution/allowance.ts'
 import type { MemoryBudget } from '../../../../src/consensus/flow/memory-budget.ts'
 import { MaxAllowances } from '../../../../src/consensus/node/base/max-allowances.ts'
-import { NO_SHARES } from '../../../../src/consensus/node/base/shares.ts'
 import type { EpochRunnerOptions } from '../../../../src/consensus/node/epochs/epoch-runner-options.ts'
 import { DISK_SHARES } from '../../../../src/consensus/system/disk-shares.ts'
 import type { Shares } from '../../../../src/core/protocol/messages.ts'
@@ -65,7 +64,8 @@ export function withShares(options: Options): Options {
 export function sharesOf({ options: { shares } }: World, id: number, space: DiskSpace): Partial<EpochRunnerOptions> {
   if (shares !== undefined) return { ownShares: shares[id % shares.length] as Shares, backlogLimitBytes: 0 }
   const ownShares = {
-    ...NO_SHARES,
+    peerBytes: 0,
+    sessionBytes: 0,
     get journalMib() {
       return Number.isFinite(space.totalBytes) ? Math.ceil((DISK_SHARES.journal * space.totalBytes) / 2 ** 20) : 0
     },
@@ -91,7 +91,7 @@ export function limitsOf({ options: { limits }, healed }: World, id: number): Pa
   return limits === undefined || healed ? {} : (limits[id % limits.length] as ReplicaLimits)
 }
 
-const DEFAULT_ALLOWANCES = new MaxAllowances()
+const DEFAULT_ALLOWANCES = new MaxAllowances(COMMAND_LIMITS)
 
 /** Makes a replica use the default limits for commands once the faults have ended. */
 export function liftWhenHealed(world: World, maxAllowances: MaxAllowances): void {

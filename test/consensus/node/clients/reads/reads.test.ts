@@ -1,11 +1,11 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import * as assert from 'uvu/assert'
+import { COMMAND_LIMITS } from '../../../../../src/consensus/execution/allowance.ts'
 import { Budget, UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
 import { encodeGroup } from '../../../../../src/consensus/execution/groups.ts'
 import type { StateMachine } from '../../../../../src/consensus/execution/machine.ts'
 import { ResultReader, Status } from '../../../../../src/consensus/execution/results.ts'
-import { MemoryBudget } from '../../../../../src/consensus/flow/memory-budget.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
 import { ANY_REQUESTER, type Respond } from '../../../../../src/consensus/node/base/requests.ts'
@@ -16,6 +16,7 @@ import { FootprintBuilder } from '../../../../../src/core/engine/footprint.ts'
 import { getCommand } from '../../../../../src/store/encoding/commands.ts'
 import { sizesCommand } from '../../../../../src/store/encoding/queries.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
+import { testBudget } from '../../../../support/clusters/test-budget.ts'
 import { MeteredMachine, type Needs, needing } from '../../../../support/machines/metered-machine.ts'
 import { suite } from '../../../../support/suite.ts'
 
@@ -31,8 +32,8 @@ function openReads(machine: StateMachine = new KeyValueMachine()) {
     submit: (keys: readonly string[], respond: Respond) =>
       opened.reads.submit(encodeGroup(keys.map((key) => getCommand(key))), 0, null, respond),
     reads: new Reads({
-      maxAllowances: new MaxAllowances(),
-      memoryBudget: new MemoryBudget({ clock: realClock, requestTimeoutMs: 1e9 }),
+      maxAllowances: new MaxAllowances(COMMAND_LIMITS),
+      memoryBudget: testBudget({ requestTimeoutMs: 1e9 }),
       core: {
         read(reads: readonly OwnedRead[]) {
           opened.asked = reads
@@ -166,7 +167,7 @@ test('a small read does not wait for all the expensive reads before it', () => {
 
 test('the query of a client that has disconnected is not evaluated', () => {
   const { reads } = openReads()
-  const budget = new MemoryBudget({ clock: realClock, requestTimeoutMs: 1e9 })
+  const budget = testBudget({ requestTimeoutMs: 1e9 })
   const accounts = [budget.open(), budget.open()]
   const outcomes: string[] = []
   const respond: Respond = (response) => void outcomes.push(response.outcome === 'done' ? 'done' : response.code)

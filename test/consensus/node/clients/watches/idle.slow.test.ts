@@ -3,7 +3,6 @@ import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../../../src/consensus/execution/result-buffer.ts'
 import { onlyResult } from '../../../../../src/consensus/execution/results.ts'
 import { Change, encodeWatch, readChanges } from '../../../../../src/consensus/execution/watch.ts'
-import { MemoryBudget } from '../../../../../src/consensus/flow/memory-budget.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { Watches } from '../../../../../src/consensus/node/clients/watches/watches.ts'
 import { ErrorCode } from '../../../../../src/core/base/errors.ts'
@@ -11,6 +10,7 @@ import { ExecutedSet } from '../../../../../src/core/protocol/executed.ts'
 import { putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
 import { utf8 } from '../../../../store/support.ts'
+import { testBudget } from '../../../../support/clusters/test-budget.ts'
 import { throws } from '../../../../support/throws.ts'
 
 const test = suite('idle watches')
@@ -38,7 +38,7 @@ class Peer {
       executor: { unfinished: null },
       machine: this.#store,
       clock: { ...realClock, now },
-      memoryBudget: new MemoryBudget({ clock: realClock, requestTimeoutMs: 2000 }),
+      memoryBudget: testBudget(),
       random: () => name++ / 100,
       epoch: 1,
       clusterId: () => 'ab'.repeat(16),

@@ -3,7 +3,6 @@ import * as assert from 'uvu/assert'
 import { ResultBuffer } from '../../../../../src/consensus/execution/result-buffer.ts'
 import { onlyResult } from '../../../../../src/consensus/execution/results.ts'
 import { ChangeType, encodeWatch, readChanges } from '../../../../../src/consensus/execution/watch.ts'
-import { MemoryBudget } from '../../../../../src/consensus/flow/memory-budget.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import type { GroupResponse } from '../../../../../src/consensus/node/base/requests.ts'
 import { Watches } from '../../../../../src/consensus/node/clients/watches/watches.ts'
@@ -12,6 +11,7 @@ import { ExecutedSet } from '../../../../../src/core/protocol/executed.ts'
 import { deleteCommand, putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
 import { text, utf8 } from '../../../../store/support.ts'
+import { testBudget } from '../../../../support/clusters/test-budget.ts'
 import { freshSeed, Random } from '../../../../support/random.ts'
 import { throws } from '../../../../support/throws.ts'
 import { volume } from '../../../../support/volumes.ts'
@@ -92,7 +92,7 @@ class Peer {
         },
         machine: this.store,
         clock: realClock,
-        memoryBudget: new MemoryBudget({ clock: realClock, requestTimeoutMs: 2000 }),
+        memoryBudget: testBudget(),
         random: () => random.below(2 ** 30) / 2 ** 30,
         epoch: this.epoch,
         clusterId: () => 'ab'.repeat(16),

@@ -1,10 +1,12 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { COMMAND_LIMITS } from '../../../../../src/consensus/execution/allowance.ts'
 import { Budget, UNLIMITED } from '../../../../../src/consensus/execution/batch-execution.ts'
 import { GroupReader } from '../../../../../src/consensus/execution/group-reader.ts'
 import { encodeGroup, encodeOpen, type GroupOptions } from '../../../../../src/consensus/execution/groups.ts'
 import { ResultWriter, Status } from '../../../../../src/consensus/execution/results.ts'
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
+import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
 import {
   ANY_REQUESTER,
   type GroupResponse,
@@ -23,6 +25,7 @@ import { putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
 import { utf8 } from '../../../../store/support.ts'
 import { onLan } from '../../../../support/clusters/lan.ts'
+import { testBudget } from '../../../../support/clusters/test-budget.ts'
 import { throws } from '../../../../support/throws.ts'
 
 const test = suite('proposals of clients')
@@ -57,6 +60,8 @@ class Client {
     forwarding: onLan(),
     requestTimeoutMs: TIMEOUT_MS,
     limits: this.limits,
+    maxAllowances: new MaxAllowances(COMMAND_LIMITS),
+    memoryBudget: testBudget({ requestTimeoutMs: TIMEOUT_MS }),
     sessions: { isUsed: () => false },
     nameParts: (count) => ({
       row: 2,

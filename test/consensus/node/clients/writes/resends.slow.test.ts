@@ -11,6 +11,7 @@ import { WriteLimits } from '../../../../../src/consensus/node/limits/write-limi
 import { Instance } from '../../../../../src/core/protocol/instance.ts'
 import type { Batch } from '../../../../../src/core/protocol/messages.ts'
 import { onLan } from '../../../../support/clusters/lan.ts'
+import { testBudget } from '../../../../support/clusters/test-budget.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../../../support/machines/metered-machine.ts'
 import { freshSeed, Random } from '../../../../support/random.ts'
 import { from } from '../../../execution/pair.ts'
@@ -61,6 +62,7 @@ class Proposer {
     sessions: { isUsed: (name, number): boolean => this.log.executor.sessions.isUsed(name, number) },
     nameParts: () => assert.unreachable() as never,
     maxAllowances: new MaxAllowances({ maxCommandWorkMs: 1, maxCommandMemoryBytes: MIB, maxReplyBytes: MIB }),
+    memoryBudget: testBudget({ requestTimeoutMs: TIMEOUT_MS }),
     grants: {
       grant: (wanted) => {
         if (this.room === null) return null

@@ -1,11 +1,10 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type { PreparedGroup } from '../../../../../src/consensus/execution/prepare-group.ts'
-import { MemoryBudget } from '../../../../../src/consensus/flow/memory-budget.ts'
-import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { ANY_REQUESTER } from '../../../../../src/consensus/node/base/requests.ts'
 import { Entry, OpenStream } from '../../../../../src/consensus/node/clients/writes/groups/entry.ts'
 import { WorkShares } from '../../../../../src/consensus/node/clients/writes/groups/work-shares.ts'
+import { testBudget } from '../../../../support/clusters/test-budget.ts'
 
 const test = suite('the shares of work')
 
@@ -13,7 +12,7 @@ const MAX_WORK = 325e6
 const HALT = { reason: 'work', needed: 0 } as const
 
 function setUp(maxWork = MAX_WORK) {
-  const [shares, budget] = [new WorkShares(), new MemoryBudget({ requestTimeoutMs: 2000, clock: realClock })]
+  const [shares, budget] = [new WorkShares(), testBudget()]
   const connected = () => new Entry([], null, 0, { ...ANY_REQUESTER, account: budget.open() })
   const reserve = (entry: Entry, count = 6, writeCommands = count) =>
     shares.reserve(entry, { count, writeCommands } as PreparedGroup, 100, maxWork)
