@@ -1,5 +1,6 @@
 import type { Engine, InstanceId, Vector } from '../engine/engine.ts'
 import type { Footprint } from '../engine/footprint.ts'
+import { DiskTimer } from './disk-timer.ts'
 import { type CommitPath, type Effects, type Envelope, type Progress, ProtocolCounts } from './effects.ts'
 import { DurablyExecuted, ExecutedSet, zeros } from './executed.ts'
 import { type Instance, MAX_RESERVED, OwnSlots, Row, transition } from './instance.ts'
@@ -90,14 +91,6 @@ export interface CoreOptions {
   readonly slotsReserved?: number | undefined
 }
 
-/**
- * The disk counts as hung when a write takes this many times as long as the longest recent write, whose duration decays
- * slightly with each write. A single write can at most double the threshold, so one hang does not mask another soon
- * after, while a disk that is always slow is soon recognized as such.
- */
-const HUNG_FACTOR = 4
-const WRITE_TIME_DECAY = 0.98
-
 const NO_RECORDS: readonly JournalRecord[] = []
 const NO_MESSAGES: readonly Envelope[] = []
 
@@ -114,10 +107,6 @@ export class Context {
   /** Whether this replica has a journal. Without one it cannot restart, and can come back only as a new replica. */
   readonly isJournaled: boolean
   readonly progress: Progress | undefined
-  /** The fraction of own proposals, from 0 to 1, to which other replicas added dependencies. */
-  conflictRate = 0
-  /** No proposal is thrifty before this time, in ms. */
-  thriftyFromMs = 0
   readonly rows: readonly Row[]
   readonly executed: ExecutedSet
   readonly durably: DurablyExecuted
@@ -131,10 +120,6 @@ export class Context {
   readonly counts = new ProtocolCounts()
   /** The instances whose recovery this replica coordinates and that are in the Waiting state. */
   readonly waits = new Set<Instance>()
-  /** The instances for which this replica has an attempt with a deadline. */
-  readonly timedAttempts = new Set<Instance>()
-  /** The earliest brief deadline among {@link timedAttempts}, in ms. It may be in the past, and is 0 initially. */
-  firstBriefMs = 0
   /** Called after each commit while there are {@link waits}. */
   onCommitted: (context: Context) => void = () => {}
   readonly reads: OpenReads
@@ -144,9 +129,6 @@ export class Context {
   /** Whether all members have durably recorded each other. Until then this replica is passive (protocol.md §9). */
   bootstrapped = false
   nowMs = 0
-  tickedMs = 0
-  /** When the next heartbeat is due. */
-  heartbeatMs = 0
   /** The floor A: what every member has durably executed, as far as this replica knows (protocol.md §10). */
   floor: Vector
   /** The floor that the next heartbeat announces. Every proposal that has not been sent yet already includes it. */
@@ -155,8 +137,6 @@ export class Context {
   openSnapshots = 0
   /** The executed prefixes, durable or not, at the time of the last heartbeat. */
   lastExecuted: readonly number[] = []
-  /** When the last heartbeats were sent, in ms. */
-  lastHeartbeatMs = 0
   /** The last time at which a peer's state started to differ from this replica's after the same instances, in ms. */
   differentSinceMs = 0
   /** Whether the members that agree with this replica's state do not outnumber those that differ (divergence.ts). */
@@ -165,13 +145,6 @@ export class Context {
   voidNumber = 0
   /** Until this time, in ms, the sums are not added to a journal value that something waits for. */
   #sumsMs = 0
-  /** When the open instances are next checked. */
-  nextCheckMs = 0
-  /** When the calm state ends (calm.ts), in ms, or 0 if it has ended; and the bytes of batches that it still allows. */
-  calmUntilMs = 0
-  calmBytes = 0
-  /** When the reach of each row is next updated from its highest slot. */
-  followMs = 0
   /** The highest own slot in use. */
   slot = 0
   readonly ownSlots: OwnSlots
@@ -179,13 +152,6 @@ export class Context {
   lazyMs = 0
   /** Everything in the journal up to this value is durable. */
   durableNumber = 0
-  /** The moving average of the time that a write takes to become durable, in ms. */
-  writeMs = 0
-  /** The time since which a write has been pending without any write becoming durable, in ms. */
-  #writingMs = 0
-  /** The longest recent write, and the duration after which the disk counts as hung, in ms. */
-  #longestWriteMs = 0
-  #hungAfterMs: number
   /** The number of the journal value for the records of this turn. */
   nextNumber = 1
   #records: JournalRecord[] = []
@@ -198,6 +164,29 @@ export class Context {
   /** The actions that wait for the journal, by the number of the journal value. */
   readonly #waiting = new Map<number, (() => void)[]>()
 
+  // The remaining fields decide only when something is done, or whom a proposal is sent to.
+
+  readonly disk: DiskTimer
+  /** When the next heartbeat is due. */
+  heartbeatMs = 0
+  /** When the last heartbeats were sent, in ms. */
+  lastHeartbeatMs = 0
+  /** When the open instances are next checked. */
+  nextCheckMs = 0
+  /** When the calm state ends (calm.ts), in ms, or 0 if it has ended; and the bytes of batches that it still allows. */
+  calmUntilMs = 0
+  calmBytes = 0
+  /** When the reach of each row is next updated from its highest slot. */
+  followMs = 0
+  /** The instances for which this replica has an attempt with a deadline. */
+  readonly timedAttempts = new Set<Instance>()
+  /** The earliest brief deadline among {@link timedAttempts}, in ms. It may be in the past, and is 0 initially. */
+  firstBriefMs = 0
+  /** The fraction of own proposals, from 0 to 1, to which other replicas added dependencies. */
+  conflictRate = 0
+  /** No proposal is thrifty before this time, in ms. */
+  thriftyFromMs = 0
+
   constructor(options: CoreOptions) {
     this.options = options
     this.id = options.id
@@ -207,7 +196,7 @@ export class Context {
     this.quorums = quorums
     this.engine = options.engine
     this.timing = options.timing
-    this.#hungAfterMs = options.timing.suspectMs
+    this.disk = new DiskTimer(options.timing.suspectMs)
     this.random = options.random
     this.readBatch = options.readBatch
     this.isJournaled = options.isJournaled ?? options.readBatch !== null
@@ -443,31 +432,14 @@ export class Context {
    * While the disk is hung, the replica sends nothing and finishes no instances.
    */
   get isDiskHung(): boolean {
-    return this.durableNumber < this.nextNumber - 1 && this.nowMs - this.#writingMs > this.#hungAfterMs
-  }
-
-  /** Restarts the timer of the current write after a process pause, which says nothing about the disk. */
-  resetWriteTimer(): void {
-    this.#writingMs = this.nowMs
-  }
-
-  /** Takes `ms` out of the silence of the peers and the duration of the current write: long commands took that time. */
-  discount(ms: number, nowMs: number): void {
-    this.nowMs = Math.max(this.nowMs, nowMs)
-    this.#writingMs = Math.min(this.#writingMs + ms, this.nowMs)
-    for (const peer of this.peers.others) peer.lastReceivedMs = Math.min(peer.lastReceivedMs + ms, this.nowMs)
+    return this.durableNumber < this.nextNumber - 1 && this.nowMs - this.disk.sinceMs > this.disk.hungAfterMs
   }
 
   /** Notes that the journal is durable up to value `number`. {@link take} returns the effects that this releases. */
   durable(number: number): void {
     const first = this.durableNumber + 1
     if (number < first) return
-    const tookMs = this.nowMs - this.#writingMs
-    this.writeMs += (tookMs - this.writeMs) / 8
-    const countedMs = Math.min(tookMs, (2 * this.#hungAfterMs) / HUNG_FACTOR)
-    this.#longestWriteMs = Math.max(countedMs, this.#longestWriteMs * WRITE_TIME_DECAY)
-    this.#hungAfterMs = Math.max(this.timing.suspectMs, HUNG_FACTOR * this.#longestWriteMs)
-    this.#writingMs = this.nowMs
+    this.disk.finished(this.nowMs)
     this.durableNumber = number
     this.durably.durable(number)
     this.openBatches?.durable(number)
@@ -485,7 +457,7 @@ export class Context {
    */
   take(): Effects {
     const due = this.#areRecordsDue
-    if (due && this.durableNumber === this.nextNumber - 1) this.#writingMs = this.nowMs
+    if (due && this.durableNumber === this.nextNumber - 1) this.disk.sinceMs = this.nowMs
     // The sums share a value that is written anyway. A lazy one may be the last before the replica becomes idle.
     if (due && (!this.#urgent || this.nowMs >= this.#sumsMs)) this.recordSums()
     const effects = {

@@ -2,22 +2,14 @@ import type { InstanceId, Vector } from '../engine/engine.ts'
 import { withoutRepeatedReads } from '../engine/footprint.ts'
 import { onAccept, onAcceptOk } from './accept.ts'
 import { assert } from './assert.ts'
-import { CALM_BYTES, isOrdinary } from './calm.ts'
+import { isOrdinary } from './calm.ts'
 import { onCommit } from './commit.ts'
-import { Context, type CoreOptions } from './context.ts'
+import type { Context, CoreOptions } from './context.ts'
 import { countVotes } from './divergence.ts'
-import { type Backlog, type Lag, truncate } from './floor.ts'
-import { isIdle, onHeartbeat, sendHeartbeats, suspect } from './heartbeat.ts'
+import type { Backlog, Lag } from './floor.ts'
+import { onHeartbeat } from './heartbeat.ts'
 import { type Instance, type InstanceOutcome, outcomeBytes } from './instance.ts'
-import {
-  checkOpenInstances,
-  expireTimeouts,
-  onAsk,
-  onNack,
-  onPeerDown,
-  onTryRecover,
-  retryAfterReconnect,
-} from './liveness.ts'
+import { onAsk, onNack, onTryRecover, retryAfterReconnect } from './liveness.ts'
 import {
   type Batch,
   type BatchFootprint,
@@ -30,19 +22,9 @@ import {
 } from './messages.ts'
 import type { Read } from './open-reads.ts'
 import { onPreAccept, onPreAcceptOk, propose } from './preaccept.ts'
-import type { Votes } from './quorums.ts'
 import { lackingFrom, onTruncated } from './quota.ts'
-import { followRows, reachOf, whyOutOfRange } from './ranges.ts'
-import {
-  beginReads,
-  checkOpenReads,
-  countUnwritten,
-  onProbe,
-  onProbeOk,
-  probePeer,
-  settle,
-  wakeReads,
-} from './reads.ts'
+import { reachOf, whyOutOfRange } from './ranges.ts'
+import { beginReads, countUnwritten, onProbe, onProbeOk, settle, wakeReads } from './reads.ts'
 import { type CoreRecord, RecordType } from './records.ts'
 import { onRecover, onRecoverOk, recover } from './recover.ts'
 import {
@@ -55,6 +37,7 @@ import {
   type SnapshotHead,
   type SnapshotPart,
 } from './snapshot.ts'
+import { TimedContext } from './timed-context.ts'
 import { onValidate, onValidateOk, onWaiting, reconsiderWaits } from './validate.ts'
 
 type Handler<Kind> = (context: Context, from: number, message: Kind) => void
@@ -96,9 +79,9 @@ const HANDLERS: { readonly [Type in InstanceMessage['type']]: Handler<Extract<In
  *     when the journal is durable up to n: core.advance(nowMs); core.durable(n), and another turn
  *     when an instance has executed: core.markExecuted(row, slot)
  *
- * Sources: protocol.md §1–6 and §9.
+ * The inputs about time and links are in {@link TimedContext}. Sources: protocol.md §1–6 and §9.
  */
-export class Core extends Context {
+export class Core extends TimedContext {
   #started = false
 
   constructor(options: CoreOptions) {
@@ -334,12 +317,7 @@ export class Core extends Context {
   receive(from: number, message: Message): void {
     assert(this.#started, 'no message is handled before the journal is replayed')
     const peer = this.peers.of(from)
-    if (!peer.alive && peer.linked) {
-      peer.alive = true
-      this.counts.falseSuspicions++
-      peer.suspicionTimeout.onFalseSuspicion(this.nowMs - peer.lastReceivedMs)
-      retryAfterReconnect(this)
-    }
+    if (!peer.alive && peer.linked) this.endSuspicion(peer)
     peer.lastReceivedMs = this.nowMs
     if (this.calmUntilMs > 0 && !isOrdinary(message)) this.calmUntilMs = 0
     if (message.type === MessageType.heartbeat) return onHeartbeat(this, from, message)
@@ -368,125 +346,6 @@ export class Core extends Context {
     this.record(instance, { type: RecordType.idx, epoch, row, slot, footprint })
     this.engine.enter(row, slot, footprint)
     wakeReads(this, row, slot)
-  }
-
-  /**
-   * Advances the time, which never goes backwards. Call it before {@link receive} and {@link durable}. It runs no
-   * timers, so that no peer is suspected before its pending messages have been read.
-   */
-  advance(nowMs: number): void {
-    if (nowMs > this.nowMs) this.nowMs = nowMs
-  }
-
-  /**
-   * Runs the timers that are due. Call it in every turn, and at {@link dueMs}. Most calls do nothing, because a busy
-   * replica has many turns per ms.
-   */
-  tick(nowMs: number): void {
-    this.nowMs = Math.max(nowMs, this.nowMs)
-    const pausedMs = this.nowMs - this.tickedMs
-    this.tickedMs = this.nowMs
-    // This process was paused. Its peers were not silent: their messages have yet to be read.
-    if (pausedMs > this.timing.suspectMs) {
-      this.peers.resetSilence(this.nowMs)
-      this.resetWriteTimer()
-    }
-    if (this.nowMs < Math.min(this.calmUntilMs, this.heartbeatMs)) {
-      if (this.timedAttempts.size > 0) expireTimeouts(this)
-      return
-    }
-    this.calmUntilMs = 0
-    if (this.timedAttempts.size === 0 && this.nowMs < Math.min(this.nextCheckMs, this.heartbeatMs)) return
-    for (const { id } of suspect(this)) onPeerDown(this, id, true)
-    if (!this.bootstrapped) return
-    sendHeartbeats(this)
-    followRows(this)
-    truncate(this)
-    // No instance can be finished while the disk is hung.
-    if (this.isDiskHung) return
-    checkOpenInstances(this)
-    checkOpenReads(this)
-  }
-
-  /** Notes that the last `ms` were spent on work, so that the next {@link tick} does not take them for a pause. */
-  worked(ms: number, nowMs: number): void {
-    this.advance(nowMs)
-    this.tickedMs = Math.min(this.tickedMs + ms, this.nowMs)
-  }
-
-  /** Whether a {@link tick} at this time would send heartbeats, or check the peers and the open instances. */
-  isCheckDue(nowMs: number): boolean {
-    return nowMs >= Math.max(this.nextCheckMs, this.calmUntilMs) || nowMs >= this.heartbeatMs
-  }
-
-  /** Begins the calm state (calm.ts), if nothing is open and all peers are up. Call it only before a sleep. */
-  beginCalm(): void {
-    if (this.calmUntilMs > 0 || !this.bootstrapped || this.peers.live < this.quorums.replicas || !isIdle(this)) return
-    this.calmUntilMs = this.#timersMs
-    this.calmBytes = CALM_BYTES
-  }
-
-  endCalm(): void {
-    this.calmUntilMs = 0
-  }
-
-  /**
-   * When the next tick is needed, in ms, unless something happens first. It is 0 while anything is open, which requires
-   * a tick every few ms, unless the core is calm.
-   */
-  get dueMs(): number {
-    if (this.calmUntilMs > 0) return Math.min(this.calmUntilMs, this.heartbeatMs, this.lazyFlushMs)
-    return this.bootstrapped && isIdle(this) ? Math.min(this.#timersMs, this.lazyFlushMs) : 0
-  }
-
-  /** When the next heartbeat or suspicion is due, in ms. */
-  get #timersMs(): number {
-    let earliest = this.heartbeatMs
-    for (const { alive, lastReceivedMs, suspicionTimeout } of this.peers.others) {
-      if (alive) earliest = Math.min(earliest, lastReceivedMs + suspicionTimeout.ms)
-    }
-    return earliest
-  }
-
-  /**
-   * A deadline that may be earlier than the next regular tick, in ms, or 0 for none. It ends the brief wait of a fast
-   * commit for the rest of a wide quorum.
-   */
-  get briefMs(): number {
-    return this.timedAttempts.size > 0 ? this.firstBriefMs : 0
-  }
-
-  linkUp(peer: number): void {
-    const p = this.peers.of(peer)
-    const isBack = !p.alive
-    if (!p.linked) p.linkedMs = this.nowMs
-    p.roundTrips = 0
-    p.linked = true
-    p.alive = true
-    p.lastReceivedMs = this.nowMs
-    p.sentMs = 0
-    p.outageMs = 0
-    p.checkpointRefusals = 0
-    if (isBack) retryAfterReconnect(this)
-    // A heartbeat goes first, because it tells the peer which slots to accept in later messages (ranges.ts).
-    this.heartbeatMs = Math.min(this.heartbeatMs, this.nowMs)
-    probePeer(this, peer)
-  }
-
-  linkDown(peer: number): void {
-    const p = this.peers.of(peer)
-    p.linked = false
-    this.calmUntilMs = 0
-    p.transfers = []
-    p.suspicionTimeout.reset()
-    if (!p.alive) return
-    p.alive = false
-    onPeerDown(this, peer, false)
-  }
-
-  /** Sets the peers whose links are congested. Messages that may still be in flight to them are not resent. */
-  linksBehind(peers: Votes): void {
-    this.peers.behind = peers
   }
 
   /** Returns the batch of a committed instance that is about to execute, or null for a no-op. */

@@ -1,3 +1,7 @@
+/**
+ * The rules of ballot 0, up to the choice of the fast or the slow path (protocol.md §3). What affects only latency is
+ * elsewhere: whom to ask in quorum-choice.ts, and how long to wait in quorum-waits.ts.
+ */
 import type { Vector } from '../engine/engine.ts'
 import { startAccept } from './accept.ts'
 import { assert } from './assert.ts'
@@ -17,22 +21,12 @@ import {
   type PreAccept,
   type PreAcceptOk,
 } from './messages.ts'
-import { MIN_ROUND_TRIPS, type Peer, WIDE_AREA_MS } from './peers.ts'
+import { chooseQuorum, noteConflicts, noteOverdue, noteResponse } from './quorum-choice.ts'
+import { awaitsChosenQuorum, awaitsFastQuorum, awaitsWideQuorum } from './quorum-waits.ts'
 import { addVote, countVotes, hasVote, type Votes } from './quorums.ts'
 import { wakeReads } from './reads.ts'
 import { type PreRecord, RecordType } from './records.ts'
-
-/** The weight of the latest proposal in the moving average of the conflict rate. */
-const CONFLICT_WEIGHT = 1 / 64
-
-/** Thrifty instances pay off above this conflict rate: about one conflict in the last 64 instances. */
-const FREQUENT = 0.005
-
-/** The minimum time that the chosen members have to respond, in ms. */
-const THRIFTY_MS = 60
-
-/** How long proposals go to all replicas after a chosen member timed out, in ms. That also measures which are fast. */
-const PAUSE_MS = 1000
+import { agreesWithChosen, knowsAll } from './thrifty.ts'
 
 /** Proposes a batch in the next own slot: `propose` in protocol.md §3. */
 export function propose(context: Context, batch: Batch, mayBeThrifty: boolean): Instance {
@@ -166,34 +160,20 @@ function countPreAccept(
   if (hasVote(attempt.responded, from)) return
   attempt.responded = addVote(attempt.responded, from)
   attempt.holders = addVote(attempt.holders, from)
-  const peer = context.peers.of(from)
-  peer.isOverdue = false
-  const tookMs = context.nowMs - attempt.sentMs
-  peer.responseMs = peer.responseMs === 0 ? tookMs : peer.responseMs + (tookMs - peer.responseMs) / 8
-  if (agrees(context, instance, attempt, from, response)) attempt.equal = addVote(attempt.equal, from)
+  noteResponse(context, attempt, from)
+  const agrees =
+    attempt.quorum === 0
+      ? equal(response.deps, instance.initDeps as Vector)
+      : agreesWithChosen(context, attempt, from, response)
+  if (agrees) attempt.equal = addVote(attempt.equal, from)
   if (!equal(response.deps, attempt.union)) attempt.union = union(attempt.union, response.deps)
   decidePreAccept(context, instance, attempt)
 }
 
-function agrees(
-  context: Context,
-  instance: Instance,
-  attempt: PreAccepting,
-  from: number,
-  { ok, deps }: Pick<PreAcceptOk, 'ok' | 'deps'>,
-): boolean {
-  if (attempt.quorum === 0) return equal(deps, instance.initDeps as Vector)
-  // In a thrifty instance, the coordinator's own dependencies may be a subset of the agreed ones.
-  if (from === context.id || !ok) return ok
-  attempt.agreed ??= deps
-  return equal(deps, attempt.agreed)
-}
-
 /**
- * Chooses the path. The fast path is taken as soon as n − e responses equal the initial dependencies, regardless of the
- * others; with fewer than n − e2, the commit waits for its record (protocol.md §9). The slow path is taken as soon as
- * n − f have responded and the fast path is impossible or clearly later. While a better outcome is possible, the
- * coordinator waits for it for a bounded time.
+ * Takes the fast path as soon as n − e responses equal the initial dependencies, regardless of the others; with fewer
+ * than n − e2, the commit waits for its record (protocol.md §9). Otherwise it takes the slow path once n − f have
+ * responded. Either may be put off for a bounded time, while a better outcome is possible.
  */
 export function decidePreAccept(context: Context, instance: Instance, attempt: PreAccepting): void {
   const { fast, slow, wide } = context.quorums
@@ -203,23 +183,27 @@ export function decidePreAccept(context: Context, instance: Instance, attempt: P
   if (equals >= fast) {
     // Without a journal no replica restarts, so none can come back having lost a commit.
     const isProved = equals >= wide || !context.isJournaled
-    if (!isProved && awaitsWide(context, instance, attempt)) return
+    if (!isProved && awaitsWideQuorum(context, instance, attempt)) return
     return commitFast(context, instance, attempt, instance.initDeps as Vector, isProved)
   }
-  if (countVotes(attempt.responded) < slow) return
-  const outstanding = context.peers.others.filter((peer) => awaited(attempt, peer) && !isTooFar(context, attempt, peer))
-  if (equals + outstanding.length >= fast) {
-    if (attempt.deadlineMs === 0) awaitFor(context, instance, attempt, fastQuorumTimeoutMs(context, attempt))
-    if (context.nowMs < attempt.deadlineMs) return
-  }
+  if (countVotes(attempt.responded) < slow || awaitsFastQuorum(context, instance, attempt)) return
   goSlow(context, instance, attempt)
 }
 
-/** Sets a deadline that the regular ticks enforce. */
-function awaitFor(context: Context, instance: Instance, attempt: PreAccepting, ms: number): void {
-  attempt.deadlineMs = context.nowMs + ms
-  context.timedAttempts.add(instance)
-  context.calmUntilMs = 0
+/**
+ * A thrifty instance takes the fast path if all chosen members agree (protocol.md §12). Once they are no longer
+ * awaited, it takes the slow path, and asks the other replicas as well if fewer than n − f have responded.
+ */
+function decideThrifty(context: Context, instance: Instance, attempt: PreAccepting): void {
+  if (attempt.equal === attempt.quorum) {
+    return commitFast(context, instance, attempt, attempt.agreed as Vector, !context.isJournaled)
+  }
+  if (awaitsChosenQuorum(context, instance, attempt)) return
+  if (countVotes(attempt.responded) >= context.quorums.slow) return goSlow(context, instance, attempt)
+  if (attempt.isOpen) return
+  attempt.isOpen = true
+  noteOverdue(context, attempt)
+  resendPreAccept(context, instance, attempt, ~attempt.quorum)
 }
 
 function commitFast(
@@ -239,127 +223,4 @@ function goSlow(context: Context, instance: Instance, attempt: PreAccepting): vo
   context.counts.slow++
   noteConflicts(context, instance, attempt)
   startAccept(context, instance, 0, CommandKind.batch, attempt.union, attempt.holders, false)
-}
-
-/** Updates the conflict rate: the moving average of whether other replicas added dependencies to a proposal. */
-function noteConflicts(context: Context, instance: Instance, attempt: PreAccepting): void {
-  const conflicts = equal(attempt.union, instance.initDeps as Vector) ? 0 : 1
-  context.conflictRate += (conflicts - context.conflictRate) * CONFLICT_WEIGHT
-}
-
-/**
- * Chooses the path of a thrifty instance (protocol.md §12). The fast path is taken if all chosen members respond ok and
- * the peers among them agree on the dependencies, whatever the coordinator's are. The slow path is taken as soon as
- * that is impossible and n − f have responded. If a chosen member times out, the other replicas are asked as well.
- */
-function decideThrifty(context: Context, instance: Instance, attempt: PreAccepting): void {
-  const { quorum, equal, responded } = attempt
-  if (equal === quorum) {
-    return commitFast(context, instance, attempt, attempt.agreed as Vector, !context.isJournaled)
-  }
-  const silent = context.peers.others.filter(({ id }) => hasVote(quorum & ~responded, id))
-  const isPossible = (responded & quorum & ~equal) === 0 && silent.every((peer) => awaited(attempt, peer))
-  if (isPossible && !attempt.isOpen) {
-    if (attempt.deadlineMs === 0) {
-      const farthest = Math.max(...silent.map(({ roundTripMs }) => roundTripMs))
-      const waitMs = Math.min(context.timing.quorumTimeoutMs, Math.max(2 * farthest, THRIFTY_MS))
-      awaitFor(context, instance, attempt, waitMs)
-    }
-    if (context.nowMs < attempt.deadlineMs) return
-  }
-  context.timedAttempts.delete(instance)
-  if (countVotes(responded) >= context.quorums.slow) return goSlow(context, instance, attempt)
-  if (attempt.isOpen) return
-  attempt.isOpen = true
-  for (const peer of silent) peer.isOverdue = true
-  context.thriftyFromMs = context.nowMs + PAUSE_MS
-  resendPreAccept(context, instance, attempt, ~quorum)
-}
-
-/** Whether to wait for the rest of a wide quorum, because it will probably arrive before a record would be durable. */
-function awaitsWide(context: Context, instance: Instance, attempt: PreAccepting): boolean {
-  const { recordMs } = context.timing
-  const waitedMs = context.nowMs - attempt.sentMs
-  const near = context.peers.others.filter(
-    (peer) => awaited(attempt, peer) && !peer.isLate && peer.roundTripMs - waitedMs <= recordMs,
-  )
-  if (countVotes(attempt.equal) + near.length < context.quorums.wide) return false
-  const latestMs = context.nowMs + recordMs
-  attempt.deadlineMs = attempt.deadlineMs === 0 ? latestMs : Math.min(attempt.deadlineMs, latestMs)
-  if (context.nowMs >= attempt.deadlineMs) {
-    for (const peer of near) peer.isLate = true
-    return false
-  }
-  context.timedAttempts.add(instance)
-  if (context.firstBriefMs <= context.nowMs) context.firstBriefMs = attempt.deadlineMs
-  return true
-}
-
-function awaited({ responded, refused }: PreAccepting, { id, alive }: Peer): boolean {
-  return alive && !hasVote(responded | refused, id)
-}
-
-/**
- * Whether the slow path would end clearly before this peer can respond. A majority has responded, and an Accept takes
- * about as long again. The peer is judged by its shortest round trip, which neither load nor a pause lengthens.
- */
-function isTooFar({ nowMs, options, quorums }: Context, { sentMs }: PreAccepting, peer: Peer): boolean {
-  // If a majority is a fast quorum, only a conflict leads here, and the next proposals are thrifty anyway.
-  if (quorums.fast === quorums.slow || peer.roundTrips < MIN_ROUND_TRIPS) return false
-  return peer.distanceMs >= 2 * (nowMs - sentMs) + (options.wideAreaMs ?? WIDE_AREA_MS)
-}
-
-/** Returns how much longer to wait for the nearest peer that has not responded: 1.5 round trips in total. */
-function fastQuorumTimeoutMs(context: Context, attempt: PreAccepting): number {
-  let nearest = context.timing.quorumTimeoutMs
-  for (const peer of context.peers.others) {
-    if (awaited(attempt, peer) && peer.roundTripMs > 0) nearest = Math.min(nearest, peer.roundTripMs * 1.5)
-  }
-  const waited = context.nowMs - attempt.sentMs
-  return Math.max(1, nearest - waited)
-}
-
-/** Response times are compared at this granularity, in ms. */
-const NEAR_MS = 5
-
-/**
- * Returns the fast quorum for a thrifty proposal (protocol.md §12): this replica and the nearest peers that are up.
- * Returns 0 if the proposal should go to all replicas.
- */
-function chooseQuorum(context: Context, mayBeThrifty: boolean): Votes {
-  const { id, quorums, peers, conflictRate, thriftyFromMs, options, nowMs } = context
-  const { replicas, fast } = quorums
-  if (fast === replicas) return 0
-  const isLikely = (mayBeThrifty && conflictRate > FREQUENT) || options.expectsConflicts?.() === true
-  const isFrequent = isLikely && nowMs >= thriftyFromMs
-  if (!(options.isThrifty?.(isFrequent) ?? isFrequent)) return 0
-  const up = peers.others.filter(({ alive }) => alive)
-  if (up.length < fast - 1) return 0
-  const distance = ({ responseMs, roundTripMs }: Peer): number => Math.round((responseMs || roundTripMs) / NEAR_MS)
-  // Ties go to the next rows in cyclic order, which spreads the load evenly.
-  const next = (peer: Peer): number => (peer.id - id + replicas) % replicas
-  up.sort((a, b) => distance(a) - distance(b) || next(a) - next(b))
-  const nearest = up.slice(0, fast - 1)
-  // Across regions a timeout is expensive, so proposals to all replicas must first show that the peer is fast again.
-  if (peers.floorMs > 0 && nearest.some(({ isOverdue }) => isOverdue)) return 0
-  return nearest.reduce((chosen, peer) => addVote(chosen, peer.id), addVote(0, id))
-}
-
-/**
- * Whether this replica has voted for every instance that it adds to the initial dependencies. Only then may its
- * response count for the fast path of a thrifty instance (protocol.md §12). A pre-accept that was not ok is no vote.
- * Safety does not depend on this, since an extra dependency is harmless. It prevents a cycle of recoveries that wait
- * for each other, in which each instance depends on the previous one so that no Waiting ends a wait.
- */
-function knowsAll(context: Context, initDeps: Vector, deps: Vector): boolean {
-  for (let row = 0; row < deps.length; row++) {
-    // Committed instances have been voted for, and there may be many of them, so they are skipped.
-    const known = Math.max(initDeps[row] as number, context.row(row).committedPrefix)
-    for (let slot = deps[row] as number; slot > known; slot--) {
-      const added = context.find(row, slot)
-      if (added === undefined || added.phase === Phase.none) return false
-      if (added.phase === Phase.preAccepted && !added.ok) return false
-    }
-  }
-  return true
 }

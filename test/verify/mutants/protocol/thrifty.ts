@@ -32,7 +32,7 @@ export const THRIFTY: readonly Mutant[] = [
   },
   {
     name: 'a pre-accept that was not ok counts as a vote',
-    patches: [{ file: 'core/protocol/preaccept.ts', from: '&& !added.ok) return false', to: '&& false) return false' }],
+    patches: [{ file: 'core/protocol/thrifty.ts', from: '&& !added.ok) return false', to: '&& false) return false' }],
     detector: WAITS,
   },
   {
@@ -44,7 +44,7 @@ export const THRIFTY: readonly Mutant[] = [
     name: 'members of a thrifty quorum need not agree',
     patches: [
       {
-        file: 'core/protocol/preaccept.ts',
+        file: 'core/protocol/thrifty.ts',
         from: '  return equal(deps, attempt.agreed)\n',
         to: '  return true\n',
       },
