@@ -1,16 +1,16 @@
 import type { LoopClock } from '../base/clock.ts'
 
-/** The longest wait of a turn, however long the ones before it took. */
+/** The longest time that a turn waits while connections are accepted, however long the turns before it took. */
 const MAX_WAIT_MS = 50
 
-/** While connections wait to be accepted, they get this multiple of the time that heavy connections take. */
+/** While connections wait to be accepted, accepting them gets this multiple of the time spent on heavy connections. */
 const DEBT_FACTOR = 2
 const MAX_DEBT_MS = 1000
 
 /**
- * Lets a saturated replica accept connections. Its turns would otherwise fill each iteration of the event loop, in
- * which a port accepts only one connection, and a health check would wait for many seconds behind a crowd. So while
- * each iteration accepts a connection, turns wait, for at most as long as the last ones took with all that followed.
+ * Lets a saturated replica accept connections. A port accepts only one connection per iteration of the event loop. If
+ * the turns of the replica filled each iteration, a health check would wait for many seconds behind a crowd. So while
+ * each iteration accepts a connection, turns wait, for at most as long as the last iteration with a turn took.
  */
 export class AcceptPriority {
   /** Whether no turn may run in this iteration. */
@@ -45,8 +45,9 @@ export class AcceptPriority {
 }
 
 /**
- * The time that the scheduler's slices owe to the connections that wait to be accepted. It is elapsed time, not work,
- * because a port spends much of it on a large reply after the response.
+ * Does for the scheduler what {@link AcceptPriority} does for turns: time spent on heavy connections, which are those
+ * with much work, is owed to accepting new ones, and the scheduler serves no heavy connection until it is repaid. The
+ * debt is elapsed time, not estimated work, because a port spends much time on a large reply after the response.
  */
 export class AcceptDebt {
   readonly #clock: Pick<LoopClock, 'accepted'>
@@ -59,7 +60,7 @@ export class AcceptDebt {
     this.#clock = clock
   }
 
-  /** Skips the time until now, in which no slice was due. */
+  /** Call this when the scheduler has work again. The idle time until now neither adds to the debt nor repays it. */
   resume(nowMs: number): void {
     this.#countedMs = nowMs
   }
@@ -69,7 +70,7 @@ export class AcceptDebt {
     this.#wasHeavy = true
   }
 
-  /** Returns whether time is owed. Call it once per iteration, for as long as a slice is due. */
+  /** Returns whether time is owed. Call it once per iteration, for as long as the scheduler has work. */
   update(nowMs: number): boolean {
     const accepted = this.#clock.accepted?.()
     const owedMs = this.#owedMs + (nowMs - this.#countedMs) * (this.#wasHeavy ? DEBT_FACTOR : -1)

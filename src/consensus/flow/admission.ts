@@ -1,6 +1,9 @@
 import { less } from './miscounts.ts'
 
-/** Queued work below this amount, in the units of `Budget`, never causes a refusal. */
+/**
+ * Queued work below this amount never causes a refusal. Work is counted as the bytes of commands, plus a fixed amount
+ * for each command.
+ */
 const FREE_WORK = 4 << 20
 
 /** The limit on proposed but unexecuted work: its initial, minimum and maximum value. */
@@ -14,7 +17,7 @@ const MAX_LIMIT = 64 << 20
  */
 const MAX_UNDERESTIMATE = 32
 
-/** The weight of a new flight in the averages. */
+/** A flight is the time from the proposal of a batch to its execution. This is the weight of the latest in averages. */
 const FLIGHT_WEIGHT = 0.25
 
 /** Flights below this fraction of the target raise the limit; between it and the target the limit stays. */
@@ -23,7 +26,7 @@ const GROWS_BELOW = 0.75
 /** The fraction of the limit that long pipelines may fill. At half or less, they would never raise the limit. */
 const PIPELINE_SHARE = 0.75
 
-/** Returns whether the peers have memory for another batch. `isIdle` says that none of its kind is in flight. */
+/** Returns whether the peers have memory for another batch. `isIdle` says that this `Admission` has none in flight. */
 export type Gate = (isIdle: boolean) => boolean
 
 /**
@@ -58,12 +61,14 @@ export class Admission {
     this.#flightMs = requestTimeoutMs / 8
   }
 
-  /** The work in flight, its limit, and the average flight time, for metrics. */
   get load(): { readonly work: number; readonly limit: number; readonly flightMs: number } {
     return { work: this.#running, limit: this.#limit, flightMs: this.#averageFlightMs }
   }
 
-  /** The work at which a batch must be closed, because one of the usual size would far exceed the limit. */
+  /**
+   * The work at which a batch must be closed. It is finite only while the limit is below its usual minimum, when a
+   * batch of the usual size would far exceed it.
+   */
   get maxBatchWork(): number {
     return this.#limit < MIN_LIMIT ? this.#limit : Number.POSITIVE_INFINITY
   }
@@ -73,7 +78,7 @@ export class Admission {
     return Math.min(PIPELINE_SHARE * this.#limit - this.#running, FREE_WORK) - waitingWork
   }
 
-  /** Whether one more batch may be proposed, if this much of the work in flight does not count. */
+  /** Whether one more batch may be proposed. `work` is the part of the work in flight that is exempt from the limit. */
   isOpen(work = 0): boolean {
     const running = this.#running - work
     return running < this.#limit && this.#gate(running === 0)
@@ -93,7 +98,7 @@ export class Admission {
     this.#running += work
   }
 
-  /** The batch became a no-op: its flight says nothing about the load. */
+  /** Notes that a batch will not execute here, as when it became a no-op. Its flight says nothing about the load. */
   rejected(work: number): void {
     this.#running = less(this.#running, work, 'units of work in flight')
   }

@@ -11,11 +11,11 @@ const VALID_MS = 2000
 
 /** Detects that a member's journal or execution does not keep up. A commit that is late on its link does not count. */
 export class Backpressure {
-  /** The last journal value at `journalMs`, which is awaited; and the batches that the disk had no room for. */
+  /** The journal's last value at the time `#journalMs`; then the count of batches that the core has deferred so far. */
   #number = 0
   #journalMs = 0
   #deferred = 0
-  /** When nothing was left to execute, and until when the journal counts as behind, in ms. */
+  /** When execution last had nothing left to do, and until when the journal counts as behind, in ms. */
   #executedMs = 0
   #untilMs = 0
 
@@ -35,8 +35,9 @@ export class Backpressure {
 }
 
 /**
- * Replication has priority. Peers do not wait for a member outside their quorum, and one that lags gives up all its
- * clients. So while it is behind, heavy connections get only the time that the event loop has to spare.
+ * Gives replication priority over clients. Peers do not slow down for a member outside their quorum, and a member that
+ * falls far behind must disconnect all its clients. So while it is behind and its event loop is saturated, time is
+ * scarce, and the scheduler holds back the connections that cause much work.
  */
 export class Scarcity {
   readonly #clock: LoopClock

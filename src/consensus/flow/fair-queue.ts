@@ -1,19 +1,22 @@
 import { InputAge } from './input-age.ts'
 import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_WORK, WORK_PER_MS } from './work.ts'
 
-/** After this long, a waiting connection is overdue whatever its debt, and a slice starts whatever is in flight. */
+/** After this long, a waiting connection is overdue whatever its debt. The scheduler pauses for no longer either. */
 export const MAX_WAIT_MS = 1000
 
-/** Older input is not preferred, or a deep pipeline would get all quanta by age. */
+/** Input counts as at most this old. Otherwise a deep pipeline would get all quanta that are given by age. */
 const MAX_AGE_MS = 1000
 
-/** The most that either half of the work may be ahead of the other. */
+/** Half of the work is given by debt, and half by age. This is the most by which one half may be ahead of the other. */
 const MAX_LEAD_WORK = 1000 * WORK_PER_MS
 
-/** Why a connection gets a quantum. All but `debt` belong to the half by age. */
+/**
+ * Why a connection gets a quantum: it has the least `debt`, the oldest input (`age`), input that is old and keeps
+ * arriving (`growth`), or it is `overdue`. All but `debt` count towards the half of the work that is given by age.
+ */
 export type Reason = 'debt' | 'age' | 'growth' | 'overdue'
 
-/** What the scheduler knows of a connection. Ports use its `Flow` instead. */
+/** What the scheduler knows of a connection. */
 export class Contender {
   /** Called with the work of the quantum that the connection waits for; null if it does not wait. */
   onQuantum: ((work: number) => void) | null = null
@@ -22,32 +25,38 @@ export class Contender {
   /** When it last had a quantum, in ms. */
   quantumMs = Number.NEGATIVE_INFINITY
   readonly input: InputAge = new InputAge()
-  /** Whether its port refuses input that is late. */
+  /** Whether its port refuses input that has waited for too long. */
   hasDeadline = false
-  /** Whether recent newcomers predict its commands, because none of its own is known yet. */
+  /** Whether none of its commands has a known cost yet, so that those of other new connections predict it. */
   isNewcomer = true
-  /** The predicted work of its input, and of one command beyond `COMMAND_WORK` and its size. */
+  /**
+   * The predicted work of all its waiting input; and that of one command, beyond what its size and a fixed cost give.
+   */
   inputWork = 0
   extraWork = 0
-  /** The ratio of {@link inputWork} to the part of it that the size and the number of the commands give. */
+  /** The factor by which {@link inputWork} exceeds an estimate from only the size and the number of the commands. */
   workFactor = 1
   /** The reason for its last quantum; null if it had no competitors. */
   reason: Reason | null = null
-  /** Whether that quantum has submitted no request, because the port served it by itself. */
+  /** Whether its last quantum has submitted no request to the replica, because the port responded by itself. */
   isUnused = false
-  /** What that quantum has counted towards its half before it has submitted a request. */
+  /** The work that was counted for its last quantum in advance, until that quantum submits a request. */
   advanceWork = 0
   /** The predicted work that it has submitted while it was heavy, and that has no response yet. */
   heavyWork = 0
-  /** The virtual times at which its charged work ends: all of it, and that of its quanta by age. */
+  /**
+   * Virtual times, which advance by the work charged to it: by all of it, and by that of its quanta by age. Its debt is
+   * how far `finish` is ahead of the virtual time of the queue.
+   */
   finish = 0
   finishByAge = 0
 }
 
 /**
- * The heavy connections that wait for a quantum, and their order. Half of the work goes to the least debt, so that a
- * modest client does not wait for a crowd. The other half goes to the oldest input, because an equal share is not
- * enough for a connection that carries all the requests of an application.
+ * The heavy connections, which are those with much work, in the order in which they get quanta. A quantum allows a
+ * connection to submit some amount of work, and what it submits becomes its debt. Half of the work goes to the least
+ * debt, so that a modest client does not wait for a crowd. The other half goes to the oldest input, because an equal
+ * share is not enough for a connection that carries all the requests of an application.
  */
 export class FairQueue {
   /** The connections that wait, in order of arrival. */
@@ -55,7 +64,7 @@ export class FairQueue {
   /** The virtual times: the {@link Contender.finish} and {@link Contender.finishByAge} that mean no debt. */
   #now = 0
   #nowByAge = 0
-  /** How much more work has gone by age than by debt; and within the former, by growth than otherwise. */
+  /** How much more work was given by age than by debt; and within the half by age, how much more for `growth`. */
   #leadWork = 0
   #growthLeadWork = 0
   #isOverdueNext = false
@@ -91,7 +100,10 @@ export class FairQueue {
     return [this.#oldest(nowMs, reason), reason]
   }
 
-  /** Whether the debt and the known input of a connection add up to less than a quantum, which its half can spare. */
+  /**
+   * Whether the debt and the input of a known connection add up to less than the smallest quantum, and the half of the
+   * work that is given by debt is not far ahead. Such a connection need not queue.
+   */
   isModest({ isNewcomer, finish, heavyWork, inputWork }: Contender): boolean {
     return !isNewcomer && this.#leadWork > -SLICE_WORK && finish - this.#now + heavyWork + inputWork < MIN_QUANTUM_WORK
   }
@@ -104,9 +116,9 @@ export class FairQueue {
   }
 
   /**
-   * Ties go to the least debt from quanta by age. For `growth`, the time that input has kept arriving counts twice:
-   * a loader only slows down while it waits, whereas the backlog of an application grows. So does that of an endless
-   * stream, which is why only half of this work is given that way.
+   * Returns the connection with the oldest input. Ties go to the least debt from quanta by age. For `growth`, the time
+   * that input has kept arriving counts twice: a bulk loader only slows down while it waits, whereas the backlog of an
+   * application grows. So does that of an endless stream, which is why only half of this work is given that way.
    */
   #oldest(nowMs: number, reason: Reason): Contender {
     let [best] = this.waiting as Iterable<Contender> as [Contender]
@@ -135,13 +147,13 @@ export class FairQueue {
     this.count(contender, reason, work)
   }
 
-  /** Replaces the advance of a quantum with the predicted work of its requests. */
+  /** Replaces the work that was counted in advance for a quantum with the predicted work of its requests. */
   submitted(contender: Contender, work: number): void {
     this.count(contender, contender.reason, work - contender.advanceWork)
     contender.advanceWork = 0
   }
 
-  /** Counts work towards the half of a quantum. It is negative if it corrects a prediction that was too high. */
+  /** Counts work towards the half, by debt or by age, that `reason` belongs to. Negative work corrects a prediction. */
   count(contender: Contender, reason: Reason | null, work: number): void {
     if (reason === null) return
     this.#leadWork = bounded(this.#leadWork + (reason === 'debt' ? -work : work))

@@ -3,7 +3,10 @@ import { Contender } from './fair-queue.ts'
 import type { Scheduler } from './scheduler.ts'
 import { LIGHT_WORK, UNIT_NS } from './work.ts'
 
-/** More requests in one iteration make a connection heavy, because a refusal takes time but is never in flight. */
+/**
+ * More requests in one iteration of the event loop make a connection heavy. They count even if they are refused, which
+ * takes time but adds no work in flight.
+ */
 const LIGHT_REQUESTS = 8
 
 /** Unparsed input is taken to have as many commands as the last request, if their size is then within these bounds. */
@@ -13,15 +16,19 @@ const MAX_COMMAND_BYTES = 1024
 /** Each cheap request divides the predicted work of the next command by this. */
 const DECAY = 16
 
-/** Each request leaves this part of the recent peak of the work, which so lasts for a few hundred requests. */
+/** Each request multiplies {@link Flow.peakWork} by this, so a peak is remembered for a few hundred requests. */
 const PEAK_KEPT = 1 - 1 / 256
 
-/** A client that ends its input this long after its last request has given up. One that half-closes does so at once. */
+/**
+ * A client that ends its input at least this long after its last request has given up waiting. A client that only
+ * half-closes its connection, and still reads the replies, does so at once.
+ */
 export const GIVE_UP_MS = 500
 
 /**
- * A connection in the fair queueing of its replica. Its port asks it for quanta, and the replica charges it. It
- * predicts the work of the input from the last commands.
+ * One connection's interface to the scheduler. Before its port parses input, it asks for a quantum: the work that it
+ * may submit. A light connection, which has little work waiting and in flight, gets one at once, and a heavy one
+ * queues. The work of input is predicted from the last commands, and charged when the response is known.
  */
 export class Flow {
   /** The most work that the state machine has metered for one recent request, in ns. Only this class changes it. */
@@ -48,7 +55,7 @@ export class Flow {
     return this.#contender.extraWork
   }
 
-  /** Whether recent newcomers predict the commands of the connection, because none of its own is known yet. */
+  /** Whether none of its commands has a known cost yet, so that those of other new connections predict it. */
   get isNewcomer(): boolean {
     return this.#contender.isNewcomer
   }
@@ -62,12 +69,18 @@ export class Flow {
     return this.#contender.onQuantum !== null
   }
 
-  /** Only newcomers of the same kind predict each other. A port may use a small set of kinds. */
+  /**
+   * Sets the kind of the connection's requests, such as an HTTP route. Only new connections of the same kind predict
+   * each other's work. Each kind is remembered, so a port must use few.
+   */
   setKind(kind: string): void {
     this.#kind = kind
   }
 
-  /** Says whether the port refuses the waiting input when it is late. It then gets a quantum of 0 work, at no cost. */
+  /**
+   * Says whether the port refuses input that has waited for too long. If so, `onQuantum` is then called with 0 work,
+   * which is not charged.
+   */
   setDeadline(hasDeadline: boolean): void {
     this.#contender.hasDeadline = hasDeadline
   }
@@ -146,7 +159,8 @@ export class Flow {
       const extraWork = Math.ceil(this.#meteredNs / UNIT_NS) + resultBytes
       if (resultBytes > 0) {
         this.peakWork = Math.max(this.#meteredNs, Math.floor(PEAK_KEPT * this.peakWork))
-        // The size of a command predicts its own work, and not that of smaller commands after it.
+        // The size of a large command already predicts its own work. It is deducted, so that it does not inflate the
+        // prediction for the smaller commands after it.
         const usual = Math.ceil(Math.max(extraWork - bytes, 0) / (this.#meteredCommands || commands || 1))
         if (contender.isNewcomer) this.#learnFirst(usual)
         else contender.extraWork = Math.max(usual, Math.floor(contender.extraWork / DECAY))

@@ -1,5 +1,3 @@
-/** The memory that clients make a replica hold. `docs/limits.md` describes it for operators. */
-
 import type { LoopClock } from '../base/clock.ts'
 import type { CommandLimits } from '../execution/allowance.ts'
 import type { Metrics } from '../metrics/metrics.ts'
@@ -17,7 +15,10 @@ export const TLS_BYTES = 48 << 10
 /** An account of at most this many bytes is small: it never waits behind a larger one. */
 export const SMALL_ACCOUNT_BYTES = 96 << 10
 
-/** Stalls are counted in checks of this interval and not in time, so that a long command is not one. */
+/**
+ * The interval between checks for stalled reservations. A stall is measured in checks and not in time, so that a pause
+ * of the event loop for a long command does not count as one.
+ */
 const CHECK_MS = 500
 
 export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string}`>>
@@ -25,7 +26,7 @@ export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string
 export interface MemoryBudgetOptions {
   /** The bytes for all clients together. The limit is at least three times the largest reply. */
   readonly clientBudgetBytes: number
-  /** See {@link MemoryBudget.smallBytes}; 64 KiB by default. The simulator lowers it. */
+  /** The size up to which a reply or request is small; 64 KiB by default. The simulator lowers it. */
   readonly smallBytes?: number
   readonly commandLimits: Pick<CommandLimits, 'maxReplyBytes'>
   /** A reservation that has waited this long is stalled. */
@@ -67,7 +68,7 @@ interface Reservation {
   readonly queue: Set<Reservation>
   bytes: number
   onGranted: () => void
-  /** Whether it has waited since the current watch for a stall began. */
+  /** Whether it was already waiting when the current period of checks for stalls began. */
   isOld?: true
 }
 
@@ -76,20 +77,28 @@ export class Account {
   /** The bytes that it has taken or reserved, and not released. */
   bytes = 0
   isClosed = false
-  /** Whether the client has ended its input or is gone. It may have failed over, so it awaits no change of epoch. */
+  /**
+   * Whether the client has ended its input or is gone. It may have failed over, so its requests are refused during a
+   * change of epoch, instead of waiting.
+   */
   hasEnded = false
-  /** Whether it did so too long after its last input for a half-close. */
+  /** Whether it ended its input so long after its last request that it has given up, rather than half-closed. */
   hasEndedLate = false
-  /** Whether it has ended during a long wait, and may have written elsewhere since. Its groups are then withdrawn. */
+  /**
+   * Whether it has ended while it waited for long, and may have written at another replica since. Its requests that
+   * have not been proposed are then dropped.
+   */
   hasLeft = false
-  /** Null for a part of this process, which cannot be disconnected, and after {@link close}. */
+  /** Null for an account of the replica itself, which cannot be disconnected, and after {@link close}. */
   client: BudgetClient | null
-  /** For the budget: its waiting reservation, and those of its replies, of which only the first is in the queue. */
+  /**
+   * Only for the budget: the waiting reservation of {@link reserve}, and those for replies. Only the first of the
+   * replies is in the budget's queue, so that accounts take turns.
+   */
   wanted: Reservation | null = null
   readonly replies: Set<Reservation> = new Set()
-  /** For the budget: the least that the client has pinned since the current watch for a stall began. */
+  /** Only for the budget: the least `pinnedBytes` of the client in the current period of checks for stalls. */
   stuckBytes = 0
-  /** Its flow in the scheduler. */
   readonly flow: Flow
   readonly #budget: MemoryBudget
 
@@ -117,7 +126,7 @@ export class Account {
 
   uploaded(): void {
     this.#budget.uploads.end(this)
-    // This notes how little the client pins between two requests.
+    // Releasing nothing still updates `stuckBytes`, which is at its lowest between two requests.
     this.release(0)
   }
 
@@ -160,23 +169,24 @@ export class Account {
 }
 
 /**
- * One budget for the requests, replies and connections of all ports, which use it through their {@link Account}s.
- * Without one reply of the largest size, it has eight parts. Ordinary reservations may fill only four, the shared ones.
- * The rest is kept so that something can always progress:
+ * One budget for the requests, replies and connections of all ports, which use it through their {@link Account}s. The
+ * limit, less one reply of the largest size, is divided into eight parts. Ordinary reservations may fill only four, the
+ * shared ones. The rest is kept so that something can always progress:
  *
  * - One account at a time may overdraw the shared parts, to complete its request. So half-read ones cannot deadlock.
  * - One reply of the largest size may be built until six parts are in use.
  * - Small accounts, such as those of health checks, may use the budget up to its limit.
  *
- * Execution never waits for the budget. If reservations stall, the clients that pin the most are disconnected.
+ * Execution never waits for the budget. If reservations stall, the clients that pin the most memory, by not reading or
+ * not sending, are disconnected.
  *
  * A client that sends and reads promptly pins nothing between two requests, so it stays. Each check frees about three
  * parts, so stalled uploads delay a large write by one or two request timeouts for each three parts that they have
  * declared before it. Small writes do not wait for them.
  *
- * The room for a result cannot be evicted, so none may be kept while its group waits for anything else here. The queues
- * of proposals and reads have their own limits, because a request stays in them after its connection has closed. The
- * socket buffers of the kernel are not counted.
+ * No disconnection frees a {@link Room}, so a request must not keep one while it waits for other memory of this budget.
+ * The queues of proposals and reads have their own limits, because a request stays in them after its connection has
+ * closed. The socket buffers of the kernel are not counted.
  */
 export class MemoryBudget {
   readonly scheduler: Scheduler
@@ -191,19 +201,22 @@ export class MemoryBudget {
   readonly #partBytes: number
   readonly #stalledChecks: number
   readonly #accounts = new Set<Account>()
-  /** The account of the requests that come with none. */
+  /** The account for requests that belong to no client, and for the rooms of large replies. */
   readonly #own: Account
   /** The waiting reservations of each kind, in order of arrival. */
   readonly #small = new Set<Reservation>()
   readonly #large = new Set<Reservation>()
   readonly #replies = new Set<Reservation>()
-  /** The queues and accounts with a reservation that was granted after a wait, in the current watch for a stall. */
+  /** The queues and accounts that have had a waiting reservation granted in the current period of {@link #check}. */
   readonly #moving = new Set<Set<Reservation> | Account>()
   #usedBytes = 0
   /** What the connections hold when they are idle, and all that they hold. */
   #idleBytes = 0
   #connectionBytes = 0
-  /** The account that overdraws the shared parts, until it has released half of that, and by how much. */
+  /**
+   * The one account that may exceed the shared parts, and by how much it has. It loses that right once it has released
+   * half of the excess.
+   */
   #overdrawer: Account | null = null
   #overdrawnBytes = 0
   #repaidBytes = 0
@@ -213,7 +226,7 @@ export class MemoryBudget {
   #waits = 0
   #disconnections = 0
 
-  /** @param queue returns that of the current epoch */
+  /** @param queue returns the queue of writes of the current epoch */
   constructor(options: MemoryBudgetOptions, queue: () => WriteQueue = () => NO_QUEUE) {
     const { clientBudgetBytes, clock } = options
     const { maxReplyBytes } = options.commandLimits
@@ -281,7 +294,8 @@ export class MemoryBudget {
 
   /**
    * Reserves room for one reply of the largest size. If it has to wait, `onGranted` is called in a later turn. Accounts
-   * take turns, and the room does not make one look large. A closed account gets an empty room, without a turn.
+   * take turns. The room is not counted in the client's account, so it does not get the client disconnected. A closed
+   * account gets an empty room at once.
    */
   reserveReply(onGranted: () => void, account: Account = this.#own): Room {
     const hold = () => this.holdReply(account.isClosed ? 0 : this.maxReplyBytes)
@@ -300,7 +314,7 @@ export class MemoryBudget {
 
   /** This and the next four methods implement those of {@link Account}. */
   reserve(account: Account, bytes: number, onGranted: () => void, bodyBytes: number): boolean {
-    // The admitted uploads may be waiting for the overdrawer.
+    // The overdrawer needs no admission, because the admitted uploads may be waiting for the memory that it holds.
     if (bodyBytes > this.smallBytes && account !== this.#overdrawer) {
       const { isWaiting } = account
       if (!this.uploads.admit(account, bodyBytes, () => account.reserve(bytes, onGranted, bodyBytes) && onGranted())) {
@@ -403,7 +417,7 @@ export class MemoryBudget {
   get #isHeldByWaiters(): boolean {
     let otherBytes = this.#usedBytes - this.#idleBytes
     for (const account of this.#accounts) {
-      // A quantum may depend on a grant too, because heavy work in flight keeps the others waiting.
+      // An account that waits for the scheduler counts too: the work in flight ahead of it may be waiting for memory.
       const isWaiting = account.isWaiting || account.replies.size > 0 || account.flow.isWaiting
       if (isWaiting && account !== this.#own) otherBytes -= account.bytes - pinnedBytesOf(account)
     }
@@ -447,7 +461,7 @@ export class MemoryBudget {
     })
   }
 
-  /** A large reply may take hundreds of ms to build, so each slice of the scheduler starts only one. */
+  /** A large reply may take hundreds of ms to build, so the scheduler runs this at most once per iteration. */
   readonly #grantReply = (): void => void this.#grant(this.#replies)
 
   #grant([first]: Iterable<Reservation | undefined>): boolean {

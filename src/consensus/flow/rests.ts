@@ -1,15 +1,15 @@
 import type { LoopClock } from '../base/clock.ts'
 
-/** A task has its effect within this many iterations of the event loop. */
+/** The work that a task starts is done within this many iterations of the event loop. */
 const EFFECT_ITERATIONS = 4
 
-/** A rest follows if one of them takes this long. */
+/** If one of those iterations takes this long, further tasks pause. */
 const LONG_MS = 50
 const MAX_REST_MS = 1000
 
 /**
  * Tasks that may make an iteration of the event loop long, such as the start of a large reply. A write needs a dozen
- * iterations. So after one has been long, the next tasks wait for twice that time.
+ * iterations, and would be slow if all were long. So after a long iteration, the next tasks wait for twice its time.
  */
 export class RestingTasks {
   readonly #clock: LoopClock

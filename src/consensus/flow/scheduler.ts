@@ -8,7 +8,7 @@ import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from 
 /** The quantum of a connection without competitors. */
 const MAX_QUANTUM_WORK = 8 << 20
 
-/** The work of one sync is being written, that of another waits for it, and that of a third is being prepared. */
+/** The window holds the work of this many disk syncs: one is being written, one waits for it, and one is prepared. */
 const SYNC_FACTOR = 3
 
 /**
@@ -21,15 +21,16 @@ export const OVERDUE = 'the request has waited too long for its turn'
 export interface PipelineRoom {
   /** The work that the queue of writes can take without delay. It counts only the size and number of commands. */
   readonly work: number
-  /** The parts of a flight that the network takes across regions, and that the disks take. */
+  /** The parts of the time from proposal to execution that the network takes across regions, and that disks take. */
   readonly roundTripMs: number
   readonly syncMs: number
 }
 
 /**
- * Decides when the heavy connections of all ports get their quanta, and how large these are. They wait in the
- * {@link FairQueue} with their input unparsed. They have only a window of work in flight together, so that the later
- * queues, which serve in order of arrival, stay short.
+ * Decides whose input is parsed next, for all ports. A light connection, which has little work, is served at once.
+ * Heavy connections wait in the {@link FairQueue} with their input unparsed. Each gets a quantum, an amount of work
+ * that it may submit, and the quanta of one iteration of the event loop form a slice. Heavy connections have only a
+ * window of work in flight together, so that the later queues, which serve in order of arrival, stay short.
  *
  * A connection is charged for work, not for time, so a garbage collection is charged to no client. Replies, pushes,
  * commands that have begun, logins and health checks need no quantum. Input that has waited never runs after an outage,
@@ -39,10 +40,10 @@ export interface PipelineRoom {
  *
  * - A slow write executes at every replica, and delays the clients of each.
  * - Many light connections cost a small request one round of them.
- * - The first round of a crowd has no known cost, and is admitted as a whole. Its reads can make the replica lag. A
- *   newcomer that is taken for heavy waits behind the newcomers before it.
- * - After an expensive command, a pipeline goes in small groups until its first response. Beside loaders, that command
- *   can delay the next ones of its connection by a second.
+ * - The first round of a crowd has no known cost, and is admitted as a whole. Its reads can make the replica lag. A new
+ *   connection that is taken for heavy waits behind the new ones before it.
+ * - After an expensive command, a pipeline goes in small groups until its first response. Beside bulk loaders, that
+ *   command can delay the next ones of its connection by a second.
  * - Unparsed input has no keys yet, so pipelines on contended keys slow down those on other keys.
  * - A client sheds its debt by reconnecting. The library does that after 800 ms of silence.
  * - Beside an endless stream, a connection that many callers share has a latency of up to about a second. One that
@@ -53,15 +54,16 @@ export interface PipelineRoom {
 export class Scheduler {
   readonly room: () => PipelineRoom
   readonly scarcity: Scarcity
-  /** These tasks run at the start of a slice, because each stands for a whole queue of clients. */
+  /** These tasks run at the start of a slice, before any quantum, because each serves a whole queue of clients. */
   readonly first: RestingTasks
-  /** The `Flow.extraWork` of the first commands of recent connections, by their kind. */
+  /** What the first commands of recent connections cost beyond their size, by kind. It predicts new connections. */
   readonly newcomerWork: Map<string, number> = new Map()
-  /** The part of {@link heavyWork} that consists of reads, which wait for no disk. The flows maintain it. */
+  /** The part of {@link heavyWork} that consists of reads, which wait for no disk. Callers keep it up to date. */
   readWork = 0
   /**
    * The quantum of a light connection. Its input may hold more commands than its size suggests, and is then best kept
-   * in one group. After a slice of such groups, the next ones of the iteration are cut. Only this class changes it.
+   * in one group. Once such groups add up to the work of a slice, this shrinks for the rest of the iteration. Only this
+   * class changes it.
    */
   lightQuantumWork: number = MIN_QUANTUM_WORK
   readonly #clock: LoopClock
@@ -112,13 +114,17 @@ export class Scheduler {
     this.#isIterating = false
   }
 
-  /** Implements `Flow.ask` for a heavy connection. */
+  /**
+   * Returns the work that a heavy connection with this much input may submit now. After 0, the connection is in the
+   * queue, and `onQuantum` is called with the work of a later quantum.
+   */
   ask(contender: Contender, bytes: number, onQuantum: (work: number) => void): number {
     if (contender.onQuantum === null) {
       this.#queue.enter(contender)
       if (this.#spentWork < SLICE_WORK) {
         if (this.waiting === 0 && this.#fits(contender, this.#isStalled)) return this.#grant(contender, null)
-        // Loaders keep the window full, so a single request would wait for their flight before its own.
+        // Bulk loaders keep the window full. A small request skips the queue, or it would wait for their work to
+        // finish.
         if (this.#queue.isModest(contender) && this.#fits(contender, false, SLICE_WORK))
           return this.#spend(contender, 'debt', MIN_QUANTUM_WORK)
       }
@@ -134,7 +140,7 @@ export class Scheduler {
     if (contender.onQuantum !== null) this.#queue.remove(contender, this.#clock.now())
   }
 
-  /** Whether the oldest input of a connection must be refused. That of a connection that is being served is not. */
+  /** Whether the input of a connection has waited so long that it must be refused. A recent quantum prevents that. */
   isLate({ hasDeadline, input, quantumMs }: Contender, nowMs: number = this.#clock.now()): boolean {
     return hasDeadline && Math.min(input.oldestMs(nowMs), nowMs - quantumMs) > MAX_DEFERRED_MS
   }
@@ -167,8 +173,9 @@ export class Scheduler {
   }
 
   /**
-   * Whether the window has room for a quantum. Beside a slice, it holds work that waits for the network and disks.
-   * A connection that keeps no other one waiting may also have its largest quantum in flight.
+   * Whether the window has room for a quantum. The window is the work of one slice, plus the work that fits in the time
+   * of the network and the disks. A connection that keeps no other one waiting may also have its largest quantum in
+   * flight.
    */
   #fits(contender: Contender, isStalled: boolean, spareWork = 0): boolean {
     const { work, roundTripMs, syncMs } = this.room()
@@ -191,7 +198,7 @@ export class Scheduler {
   /** Starts a quantum of a connection that is not in the queue, and returns its work. */
   #grant(contender: Contender, reason: Reason | null, maxWork = MAX_QUANTUM_WORK): number {
     const isAlone = this.waiting === 0 && this.#heavyWork === contender.heavyWork
-    // The guess for a newcomer may be far too low.
+    // A connection that is chosen by age gets a whole slice, unless it is new: its predicted work may be far too low.
     const isWhole = (reason === 'age' || reason === 'growth') && !contender.isNewcomer && !this.scarcity.isScarce
     const fairWork = isAlone ? MAX_QUANTUM_WORK : SLICE_WORK / (isWhole ? 1 : this.waiting + 1)
     const roomWork = this.room().work * contender.workFactor
@@ -202,7 +209,7 @@ export class Scheduler {
     return this.#spend(contender, reason, work)
   }
 
-  /** Counts a quantum against the slice, and returns its work. That of a modest request does not end a stall. */
+  /** Counts a quantum against the slice, and returns its work. Unlike {@link #grant}, it leaves a stall in place. */
   #spend(contender: Contender, reason: Reason | null, work: number): number {
     const spentWork = Math.min(contender.inputWork, Math.max(work, contender.extraWork))
     this.#spentWork += spentWork
@@ -243,7 +250,10 @@ export class Scheduler {
     }
   }
 
-  /** Refusals would otherwise take the quanta of the requests that they replace, and a crowd would never leave. */
+  /**
+   * Lets the ports refuse input that has waited for too long, outside any quantum. If refusals needed quanta, they
+   * would be as slow as the requests, and the queue of a crowd would never shrink.
+   */
   #refuseLate(startMs: number): void {
     for (const contender of this.#queue.waiting) {
       if (!this.isLate(contender, startMs)) continue
@@ -262,7 +272,8 @@ export class Scheduler {
       const [next, reason] = this.#queue.next(startMs)
       if (this.#fits(next, isStalled)) this.#runQuantum(next, reason, MAX_QUANTUM_WORK)
       else {
-        // Only its reply may reveal that a client has left, so the overdue connections run one command each.
+        // A port may learn that a client has left only by replying to it. So although the window is full, the overdue
+        // connections run one command each.
         const overdue = isForced ? this.#queue.overdue(startMs) : undefined
         if (overdue === undefined) return false
         this.#runQuantum(overdue, 'overdue', 1)

@@ -1,4 +1,6 @@
-/** The weight of a flight in the average. */
+/**
+ * A flight is the time from the proposal of a batch to its execution. This is the weight of the latest in the average.
+ */
 const WEIGHT = 1 / 32
 
 /** With a window of the right size, the event loop is idle for about this fraction of the time of the syncs. */
@@ -8,8 +10,9 @@ const MAX_SYNC_MS = 30
 
 /**
  * Estimates the part of a flight that the disks of a quorum take. Under load, the duration of a flight or of a sync
- * mostly shows the queues, so a window that followed it would grow without end. The time for which the event loop is
- * idle during a flight does not: it falls when the window grows, and is 0 if a larger one would only add delay.
+ * mostly shows the queues, so a window of work in flight that followed it would grow without end. The time for which
+ * the event loop is idle during a flight does not: it falls when the window grows, and is 0 if a larger one would only
+ * add delay.
  *
  * Peers that are short of CPU time look like slow disks, and enlarge the window too.
  */

@@ -7,7 +7,10 @@ const MAX_GAP_MS = 500
 /** The iterations of the event loop that a prompt upload may need, because a new socket buffers only part of it. */
 const READ_ITERATIONS = 16
 
-/** The bytes that the queue of writes can take without refusing any, and the time in which it takes as many again. */
+/**
+ * The bytes that the queue of writes can take without refusing any, and the time from proposal to execution, in which
+ * it can take as many again.
+ */
 export interface WriteRoom {
   readonly bytes: number
   readonly flightMs: number
@@ -52,8 +55,9 @@ export class Uploads {
     this.#admitted.set(client, upload)
     this.#admittedMs = nowMs
     this.bytes += bytes
-    // A slow upload counts only for one flight. Even so, uploads start no faster than the queue takes them.
-    // The flight passes in steps, each in its own iteration: a busy replica must not take prompt uploads for slow ones.
+    // A slow upload counts against the room only for `flightMs`. Even so, uploads start no faster than the queue takes
+    // them. That time passes in steps, each in its own iteration of the event loop, so that a busy replica does not
+    // take prompt uploads for slow ones.
     const stepMs = Math.min(room.flightMs + 10, MAX_GAP_MS) / READ_ITERATIONS
     const wait = (steps: number): void => {
       if (steps === 0 || upload.bytes === 0) this.#release(upload)

@@ -1,6 +1,6 @@
 /**
- * Work is counted as admission control counts it: a byte is one unit, and a command `COMMAND_WORK`. From request to
- * reply, a unit takes about this many ns, which converts the work that a state machine has metered.
+ * In flow control, a byte of a command is one unit of work, and each command adds a fixed amount. From request to
+ * reply, a unit takes about this many ns. That converts the work that a state machine has metered, which is in ns.
  */
 export const UNIT_NS = 8
 export const WORK_PER_MS: number = 1e6 / UNIT_NS
@@ -8,7 +8,7 @@ export const WORK_PER_MS: number = 1e6 / UNIT_NS
 /** A connection is light while it has at most this much work in flight and in its input. */
 export const LIGHT_WORK: number = 0.2 * WORK_PER_MS
 
-/** The work of the smallest quantum. */
+/** The smallest quantum: the work that the scheduler lets a connection submit at once. */
 export const MIN_QUANTUM_WORK: number = WORK_PER_MS
 
 /** The time and the work that heavy connections get in one iteration of the event loop. */
