@@ -39,7 +39,6 @@ export function whyNotAdvertised(text: string): string | null {
   return Buffer.byteLength(text) > MAX_URL_BYTES ? `must be at most ${MAX_URL_BYTES} bytes long` : null
 }
 
-/** Whether `host` is a loopback address. */
 export function isLoopback(host: string): boolean {
   return host.toLowerCase() === 'localhost' || host === '::1' || /^127(\.\d{1,3}){3}$/.test(host)
 }

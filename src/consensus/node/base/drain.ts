@@ -3,24 +3,32 @@ import { type Clock, pause } from '../../base/clock.ts'
 /** The default time limit of a drain. */
 export const DRAIN_TIMEOUT_MS = 15_000
 
-/** Proxies and Sentinel clients get this long to notice a drain. A client that left within this time may return. */
+/**
+ * The time for proxies and Sentinel clients to notice that a replica drains, which is to move its clients elsewhere
+ * before it stops. A client that left within this time may still return.
+ */
 export const ANNOUNCE_MS = 2000
 
 const LAST_STAGE_MS = 500
 const POLL_MS = 20
 
-/** A busy replica may suspect its peers for a moment, so only this many polls in a row prove that none is left. */
+/**
+ * A busy replica may suspect its peers for a moment. So only this many polls in a row prove that no other member is
+ * left to take the clients.
+ */
 const ALONE_POLLS = 8
 
 /**
  * What the ports do in each stage of a drain:
  *
  * - `announce`: serve everything, because a client would only reconnect to this replica.
- * - `workers`: close a worker's connection when it asks for its next job. A running job may need any other connection.
+ * - `workers`: close the connection of a job queue's worker when it asks for its next job. A running job may need any
+ *   other connection.
  * - `idle`: close idle connections, whose clients usually notice that before their next request.
  * - `busy`: close each connection between two requests.
  * - `all`: close each connection once its commands in progress have their replies.
- * - `put-backs`: put back what was popped for clients that have left. Without that, acknowledged jobs would be lost.
+ * - `put-backs`: put back the elements that were popped for clients that left before the reply. Without that,
+ *   acknowledged jobs would be lost.
  *
  * Heartbeats report a draining replica as refusing writes, although it still serves them. So no Sentinel names it, and
  * no member forwards to it.

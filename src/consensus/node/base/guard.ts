@@ -1,4 +1,7 @@
-/** An exception that reaches the event loop ends the process, which may be an application that embeds the replica. */
+/**
+ * Stops the replica with an error. An exception that reached the event loop would end the whole process instead, which
+ * may be an application that embeds the replica.
+ */
 
 import type { Clock } from '../../base/clock.ts'
 

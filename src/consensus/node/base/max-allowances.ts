@@ -21,7 +21,7 @@ export class MaxAllowances {
     this.#update()
   }
 
-  /** Returns the maximum for the commands of a `Requester`. It does not limit growth. */
+  /** Returns the most that one command of this client may use. The growth of the state is not limited here. */
   of({ acceptsLargeReplies }: { readonly acceptsLargeReplies: boolean }): Allowance {
     return acceptsLargeReplies ? this.#large : this.#standard
   }

@@ -18,7 +18,7 @@ import type { Security } from './security.ts'
 export { MAX_NOTICE_BYTES } from '../../../core/codec/primitives/limits.ts'
 export { MAX_MEMBER_ID } from '../../../core/protocol/membership.ts'
 
-/** The default limit of the backlog for members that are down: 1 GiB. */
+/** The default limit of the instances that a replica retains for members that are down: 1 GiB. */
 export const BACKLOG_LIMIT_BYTES = 1 << 30
 
 /** The default delay of an automatic upgrade after all members support a newer version: a day. */
@@ -31,8 +31,8 @@ export const SESSION_TTL_MS = 86_400_000
 export const MIN_SESSION_TTL_MS = 60_000
 
 /**
- * The response to a group of commands. results.ts describes the layout of `results`, which are only valid until the
- * callback returns.
+ * The response to a group of commands. `results` has the status and the reply of each command, in order, and is only
+ * valid until the callback returns.
  */
 export type GroupResponse =
   | {
@@ -43,7 +43,10 @@ export type GroupResponse =
        * the client's later reads that are in flight may be out of order.
        */
       readonly precedesLaterReads?: boolean
-      /** For a watch: `Progress.ageMs` if no further change is known here, and otherwise null. */
+      /**
+       * For a watch: the age of the local state ({@link Progress.ageMs}) if no further change is known, and otherwise
+       * null.
+       */
       readonly ageMs?: number | null
     }
   | {
@@ -60,11 +63,16 @@ export type GroupResponse =
       readonly onSettled?: (listener: Respond) => void
       /** The outcome is unknown, but the group has either executed on other replicas or never will. */
       readonly isSettled?: boolean
-      /** The group has waited for too long. A port may resend only the writes that arrived since this time, in ms. */
+      /**
+       * The group has waited for too long. A port may resend only the writes that arrived at or after this time, in ms.
+       */
       readonly lateMs?: number
     }
 
-/** `from` is a member id. `ageMs` is how long the notice has waited at its sender and at relays, without transit. */
+/**
+ * Receives a notice: a message that another member has broadcast outside the log. `from` is that member's id. `ageMs`
+ * is how long the notice has waited at its sender and at relays, without transit.
+ */
 export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number) => void
 
 /**
@@ -84,7 +92,10 @@ export function whenSettled(response: GroupResponse, listener: Respond): void {
   else listener(response)
 }
 
-/** Whether its writes outside a session outlast the timeout at a ready replica: no retry could get their results. */
+/**
+ * Whether the client's writes outside a session keep waiting beyond the request timeout while the replica is ready.
+ * They do for connections and for the embedding application, because no retry could get their results.
+ */
 export function awaitsWrites({ account, origin }: Requester): boolean {
   return account !== undefined || origin === 'application'
 }
@@ -93,38 +104,53 @@ export function awaitsWrites({ account, origin }: Requester): boolean {
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
-  /** The client's part of the memory budget. Its large replies are built in its turn, and not once it is closed. */
+  /**
+   * The client's part of the memory budget. Its large replies take turns with those of other accounts, and are not
+   * built once the account is closed.
+   */
   readonly account?: Account
-  /** Whether the port undoes the group if the client gets no results, so that it may time out like a read. */
+  /**
+   * Whether the port undoes the group if the client gets no results, as for a pop. It may then time out like a read.
+   */
   readonly putsBack?: boolean
   /** When the group arrived, in ms, if it may have waited in the port or is sent again. By default it is new. */
   readonly arrivedMs?: number | undefined
   /**
-   * Who waits for the group, if not a remote client (architecture.md, Outages). The embedding `application` cannot fail
-   * over, so it keeps waiting while the replica is cut off. What the `replica` itself sends is never withdrawn.
+   * Who waits for the group, if not a remote client . The embedding `application` cannot fail over, so it keeps waiting
+   * while the replica is cut off. What the `replica` itself sends is never withdrawn.
    */
   readonly origin?: 'application' | 'replica'
   /** Whether a group that may write is refused with `bad_command`. By default it goes through the log. */
   readonly onlyReads?: boolean
-  /** Whether a group with a bound is `ordered` if the local state cannot serve it. */
+  /**
+   * For a read with a staleness bound that the local state cannot serve: whether it is `ordered`, not `linearizable`.
+   */
   readonly isOrdered?: boolean
   /**
    * Lets the client write into the reserve above the memory limit. The replica records in `owedBytes`, initially 0, how
    * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
    */
   readonly credit?: { owedBytes: number } | 'unlimited' | undefined
-  /** The place of the group in a {@link Stream}, or `session` for the stream of its session. By default it has none. */
+  /**
+   * The place of the group in a {@link Stream}, or `session` if the request numbers of its session order it. By default
+   * the group is not ordered against others in flight.
+   */
   readonly stream?: StreamPlace | undefined
-  /** Once `aborted` is true, the client is gone, and the rest of a halted group is not resent. */
+  /**
+   * Once `aborted` is true, the client is gone. If the group then stops at a limit, its remaining commands are dropped.
+   */
   readonly signal?: { readonly aborted: boolean }
   /**
-   * Receives the `ResultBuffer.profile` of each command at its index in the group, before the response. A command that
-   * executes several times leaves that of its last attempt. Writes of a session have none.
+   * Receives the diagnostics that each command reports, at its index in the group, before the response. A command that
+   * executes several times leaves those of its last attempt. Writes of a session have none.
    */
   readonly profiles?: unknown[]
   /** Set by the replica: when a group that waits for a change of epoch arrived, in ms. Its timeout runs from then. */
   readonly sinceMs?: number
-  /** Set by the replica: the group is a `ResultBuffer.repeatAs`, and keeps its stamp. */
+  /**
+   * Set by the replica: the group replaces a read that has found expired entries, and goes through the log. It keeps
+   * the time with which that read was stamped.
+   */
   readonly isRepeat?: boolean
   /** On a follower: how its client has authenticated. Without it, nothing is forwarded. */
   readonly login?: Login
@@ -155,11 +181,11 @@ export interface FollowerPort {
   admitsNoClient: boolean
   /** The login of the application that embeds the follower. */
   readonly ownLogin: Login
-  /** Whether the members accept one of `Security.secrets`; undefined until one has been asked. */
+  /** Whether the members accept this cluster secret of the follower; undefined until a member has been asked. */
   verdictOn(secret: Uint8Array): boolean | undefined
   /** Resolves when the state has every write that was acknowledged before the call, or the follower is not ready. */
   catchUp(): Promise<void>
-  /** The error, with code `read_only`, for what only members serve. It names one. */
+  /** Returns the `read_only` error for a request that only members serve. Its message names a member to use instead. */
   refusal(what: string): EpaxosError
 }
 
@@ -176,7 +202,7 @@ export interface FollowerStatus {
   readonly known: ClusterVersion
   /** Its lag: the age of its state in ms, as it last reported. Null while it loads. */
   readonly ageMs: number | null
-  /** Whether this member is its source. */
+  /** Whether it currently follows this member, rather than another. */
   readonly isStreaming: boolean
   readonly isConnected: boolean
   /** The time since its last report, in ms. It reports once a second. */
@@ -184,9 +210,9 @@ export interface FollowerStatus {
 }
 
 /**
- * A pooled stream (architecture.md, Streams), which orders the groups that one client of this replica has in flight. If
- * a group does not run to its end, the groups that are in flight behind it have no effect, and get the status
- * `deferred`.
+ * Orders the groups that one client of this replica has in flight, by numbering their commands. Streams are borrowed
+ * from a pool. If a group does not run to its end, the groups that are in flight behind it have no effect, and get the
+ * status `deferred`. A group is settled once it has executed or never can.
  */
 export interface Stream {
   /** Adds a group of `count` commands. Submit it at once, through the log, with the returned place and callback. */
@@ -201,7 +227,6 @@ export { OUTAGE_SILENCE_MS } from '../../../core/protocol/timing.ts'
 
 export const ANY_REQUESTER: Requester = { acceptsLargeReplies: false }
 
-/** The requester of internal commands. */
 export const REPLICA_ITSELF: Requester = { acceptsLargeReplies: false, origin: 'replica' }
 
 /** Converts an `EpaxosError` to a refusal for the client. Rethrows any other error. */
@@ -210,7 +235,6 @@ export function refusalBy(error: unknown): Exclude<GroupResponse, { outcome: 'do
   return { outcome: 'refused', code: error.code, message: error.message }
 }
 
-/** Returns the refusal of a replica that is not ready. */
 export function notReadyRefusal({ kind, text }: NotReady): GroupResponse {
   return { outcome: 'refused', code: ErrorCode.notReady, message: text, notReady: kind }
 }
@@ -228,8 +252,8 @@ export type { Consistency }
 
 /**
  * `ordered` is `linearizable` for a pipeline: each read of the group behaves as if it had been submitted after the
- * response to the one before. That holds up to the first read without a result (`crowded`, for example); the caller
- * must repeat that read and all later ones.
+ * response to the one before. That holds up to the first read without a result, as when the results of the group grow
+ * too large; the caller must repeat that read and all later ones.
  *
  * `local` reads the local state of a ready replica, which may lack the writes that other replicas have acknowledged in
  * the last {@link MAX_LOCAL_AGE_MS}. If the state may be older, or a key may have expired, the group is `ordered`.
@@ -239,7 +263,7 @@ export type NamedMode = Consistency | 'ordered' | 'local'
 /**
  * A number is a bound in ms. The group reads the local state if that is within the bound and no key may have expired,
  * even on a replica that is not ready. Otherwise it is `linearizable`. It is refused if it may write. For a watch, the
- * bound makes the replica respond so often that `Watch.ageMs` stays within it.
+ * bound makes the replica respond so often that the client's view is never older than that.
  */
 export type ReadMode = NamedMode | number
 
@@ -310,7 +334,7 @@ export interface Status extends StatusMetrics {
   /** The package version of the binary, and the newest format that it supports. */
   readonly version: string
   readonly format: number
-  /** See {@link Members.clusterVersion}. */
+  /** The format that all members write, and the version of the state machine, whatever their binaries support. */
   readonly clusterVersion: ClusterVersion
   readonly ready: boolean
   /** Why the replica is not ready; empty if it is ready. */
@@ -412,19 +436,22 @@ export interface ReplicaEvents {
 
 /** The interface through which front ends (HTTP, the client WebSocket, the library) use a replica. */
 export interface Requests {
-  /** The state machine, for hints from the local state. Commands must go through {@link submit} or {@link read}. */
+  /**
+   * The state machine, whose local state may be read as a hint only, because it may lag. Commands must go through
+   * {@link submit} or {@link read}.
+   */
   readonly machine: StateMachine
   /** The TLS configuration of all servers of the replica. Each server registers its listen address here. */
   readonly security: Security
   /** Absent on a member. */
   readonly follower?: FollowerPort
-  /** Every port reserves from it what it holds for its clients. */
+  /** The memory budget, from which every port reserves what it holds for its clients. */
   readonly budget: MemoryBudget
-  /** See `ReplicaOptions.requestTimeoutMs`. */
+  /** The time after which a request gets a response, whether or not it has completed. */
   readonly requestTimeoutMs: number
   /** The limits on the commands that this replica accepts. */
   readonly maxAllowances: Pick<MaxAllowances, 'limits' | 'set'>
-  /** Every port registers here while it is open. */
+  /** Moves the clients to other replicas before a shutdown. Every port registers with it while it is open. */
   readonly drain: Drain
   readonly progress: Progress
   readonly notices: NoticeProgress
@@ -462,13 +489,13 @@ export interface Requests {
   awaitChange(resume: Resume, account?: Account, limitMs?: number): void
 
   /**
-   * Submits a group of commands (groups.ts) and copies its bytes. `respond` is called exactly once, synchronously if
-   * the group is refused. The views that it receives are only valid until it returns. The caller must submit
-   * the commands with the status `deferred` again, before any later ones.
+   * Submits a group of commands and copies its bytes. `respond` is called exactly once, synchronously if the group is
+   * refused. The views that it receives are only valid until it returns. The caller must submit the commands with the
+   * status `deferred` again, before any later ones.
    */
   submit(group: Uint8Array, respond: Respond, requester?: Requester): void
 
-  /** Handles a request of a follower (followers/messages.ts), which the port has authorized. Responds once. */
+  /** Handles an encoded request of a follower, which the port has authorized. Responds once. */
   serveFollower(group: Uint8Array, respond: Respond, account: Account): void
 
   /** Borrows a stream. Returns null if too many are in use, or if the replica has never been a member. */
@@ -546,11 +573,11 @@ export interface Requests {
   onBroadcast(listener: BroadcastListener, onLoss?: LossListener, onRemoval?: () => void): () => void
 }
 
-/** All that the public class `Replica` needs of a member or a follower. It documents the methods. */
+/** All that the public class `Replica` needs of a member or a follower. */
 export interface Service extends Requests {
   /** Set once the state machine has released its resources, and must not be called any more. */
   isMachineClosed: boolean
-  /** See {@link Members.leaving}. */
+  /** Whether this replica was removed from the cluster, and runs only until the others no longer need its state. */
   readonly isLeaving: boolean
   /** Releases what it has opened if it rejects. */
   start(): Promise<void>

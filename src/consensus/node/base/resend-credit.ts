@@ -1,9 +1,10 @@
-/** A long-lived stream saves no more than this many bytes. */
+/** The most credit that a long-lived pipeline can save up, in bytes. */
 const MAX_BYTES = 32 << 20
 
 /**
- * Limits the bytes that one pipeline resends to a constant multiple of its size. After its first halts, the whole rest
- * is resent at once. If it keeps halting, each round resends twice as much as the round before has completed.
+ * Limits the bytes that one pipeline resends to a constant multiple of its size. A pipeline halts when a command
+ * exceeds its allowance, and the commands from there on must be resent. After the first halts, all of them are resent
+ * at once. If it keeps halting, each round resends twice as much as the round before has completed.
  */
 export class ResendCredit {
   /** The bytes that may be resent now. The oldest command may always be resent. */

@@ -50,7 +50,6 @@ export class Security {
     this.#logger = logger
   }
 
-  /** Human-readable warnings for the operator. */
   get warnings(): readonly string[] {
     return [this.#plain, this.#expiry, this.#refusal, this.#secretRefusal, this.#followerSecretRefusal].filter(
       (warning) => warning !== null,
@@ -90,7 +89,7 @@ export class Security {
       const isNew = await this.tls?.refresh()
       if (isNew) this.#logger.info({ certificateUntil: this.status.certificateUntil }, 'new certificate loaded')
     } catch {
-      // `Credentials.refusal` keeps the reason, which becomes a warning.
+      // The credentials keep the reason for the failure, which `warnings` reports.
     } finally {
       this.#isRefreshing = false
     }

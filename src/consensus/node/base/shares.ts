@@ -1,14 +1,18 @@
 import type { Membership } from '../../../core/protocol/membership.ts'
 import type { Shares } from '../../../core/protocol/messages.ts'
 
-/** A loss makes a Redis port send several notices at once. If those did not fit, the loss would repeat for ever. */
+/**
+ * The bounds of {@link ClusterShares.noticeBytes}. After notices are lost, a Redis port broadcasts several at once. If
+ * those did not fit, they would be lost too, and the loss would repeat for ever.
+ */
 const MIN_RETAINED_NOTICE_BYTES = 4 << 10
 const MAX_RETAINED_NOTICE_BYTES = 32 << 20
 
 /**
- * The smallest shares among the members, as one replica knows them, across epochs. Every member holds all
- * sessions and retains the whole backlog, so the smallest share binds the cluster. As with the memory limit, a member
- * that is down counts until it is removed, or until this replica restarts.
+ * A share is the memory or disk space that a replica sets aside for one purpose; 0 means no limit. These are the
+ * smallest shares among the members, as one replica knows them, across epochs. Every member holds all sessions and
+ * retains the whole backlog, so the smallest share binds the cluster. As with the memory limit, a member that is down
+ * counts until it is removed, or until this replica restarts.
  */
 export class ClusterShares implements Shares {
   readonly own: Shares
@@ -24,7 +28,9 @@ export class ClusterShares implements Shares {
     this.#update()
   }
 
-  /** The own share grows with its volume. */
+  /**
+   * The smallest share for the journal, in MiB. It is computed on each call, because the own one grows with the disk.
+   */
   get journalMib(): number {
     return Math.min(this.own.journalMib || Number.POSITIVE_INFINITY, this.#peerJournalMib)
   }
@@ -44,7 +50,10 @@ export class ClusterShares implements Shares {
     return this.peerBytes / 4
   }
 
-  /** The memory for notices that a peer may lack. What they take is deducted from {@link batchBytes}. */
+  /**
+   * The memory for notices, which are broadcasts outside the log, that a peer may still lack. What they take is
+   * deducted from {@link batchBytes}.
+   */
   get noticeBytes(): number {
     return Math.min(Math.max(this.batchBytes / 2, MIN_RETAINED_NOTICE_BYTES), MAX_RETAINED_NOTICE_BYTES)
   }

@@ -15,7 +15,8 @@ import type { NotReady } from './not-ready.ts'
  * client or a peer: any exception stops the replica.
  *
  * A single command takes about eight turns across all replicas, each with one thing to do. Timer-driven work therefore
- * belongs in {@link poll}. A calm member calls no hook in a turn that only votes.
+ * belongs in {@link poll}. A member that is otherwise idle calls no hook in a turn that only responds to a peer's
+ * proposal.
  */
 export interface TurnPart {
   /** When the part next has work, in ms; 0 while it has something pending, so that it is called often. */
@@ -33,7 +34,7 @@ export interface TurnPart {
   background?(): void
   /** Handles deadlines and other timer-driven work: every 25 ms while something is pending, otherwise when due. */
   poll?(nowMs: number): void
-  /** Postpones the timeouts of all pending requests, because long commands took this time (`LongCommands`). */
+  /** Postpones the timeouts of all pending requests by `ms`, during which long commands have blocked the event loop. */
   discount?(ms: number): void
   /** Fails all pending requests with outcome `unknown`, because the replica will not learn their results. */
   abandon?(code: ErrorCode, message: string): void
@@ -51,7 +52,7 @@ export interface PartOptions {
   readonly requestTimeoutMs: number
   readonly maxAllowances: MaxAllowances
   readonly memoryBudget: MemoryBudget
-  /** The agreed time (`Timestamps.stamp`); null while it is unknown. */
+  /** Returns the agreed time, the median of the members' wall clocks, in ms; null while it is unknown. */
   readonly time: () => number | null
   /** Null if the member is ready to serve clients; otherwise the reason. */
   readonly notReady: () => NotReady | null
