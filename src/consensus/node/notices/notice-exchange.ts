@@ -19,7 +19,7 @@ const GIVE_UP_MS = 1000
 /** Notices are retained for at most this long, not counting the time before this process could send. */
 export const RETAIN_MS = 30_000
 
-/** A link with more unsent bytes is full for notices, so that they do not keep its peer behind. */
+/** A link with more unsent bytes than this gets no more notices, so that they do not delay replication to its peer. */
 const MAX_UNSENT_BYTES = 4 << 20
 
 /** This much may be sent on a full link whenever all earlier notices are acknowledged, so that none starves. */
@@ -36,13 +36,13 @@ export interface NoticeExchangeOptions {
 export interface NoticeHost {
   readonly id: number
   readonly members: Membership
-  /** See `PeerFrames`. Peers are given by row. */
+  /** The outgoing frames. Peers are given by row. */
   readonly frames: {
     add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void
     send(): void
     unsentBytes(to: number): number
   }
-  /** The number of the latest start of the data directory; null while nothing may be sent. */
+  /** Returns the number of this process among the starts of its data directory; null while nothing may be sent. */
   readonly start: () => number | null
   readonly arm: () => void
   readonly deliver: BroadcastListener
@@ -53,7 +53,7 @@ class Peer {
   readonly id: number
   readonly row: number
   isLinked = false
-  /** The positions in its latest status, by origin. */
+  /** From its latest status: how much it has of the notices of each origin, by the origin's id. */
   positions = new Map<number, NoticePosition>()
   /** The number of the last notice that was sent to it, by origin. */
   readonly sent = new Map<number, number>()
@@ -76,8 +76,8 @@ class Peer {
 }
 
 /**
- * FIFO broadcast between the members, across epochs: each notice is delivered once and in the order of its origin, or
- * its loss is reported.
+ * FIFO broadcast of notices, which are messages outside the log, between the members and across epochs. Each notice is
+ * delivered once and in the order of its origin, the member that has broadcast it, or its loss is reported.
  *
  * Every member retains the notices of all origins until its peers have acknowledged them, and exchanges statuses with
  * any peer that may lack one. That single rule retransmits after a broken link, finds a relay around a cut one, and
@@ -90,11 +90,11 @@ export class NoticeExchange implements TurnPart {
   hasWork = false
   dueMs = Number.POSITIVE_INFINITY
   readonly #options: NoticeExchangeOptions
-  /** Its start is 0 until this replica may send. */
+  /** The notices of this process. Its `start` is 0 until this replica may send. */
   readonly #own = new NoticeLog(0)
   /** The logs by origin, including {@link #own} once it has its start. */
   readonly #logs = new Map<number, NoticeLog>()
-  /** Null for a learner. */
+  /** Null while this replica is not a member yet. */
   #host: NoticeHost | null = null
   /** The other members, by row. */
   readonly #peers = new Map<number, Peer>()
@@ -125,7 +125,7 @@ export class NoticeExchange implements TurnPart {
     for (const [row, { id }] of members.members.entries()) if (id !== host.id) this.#peers.set(row, new Peer(id, row))
     if (this.#own.start === 0) {
       this.#sinceMs = clock.now()
-      // A learner has received no notices.
+      // This replica has just joined, and so has missed all earlier notices of the others.
       if (members.epoch > 0) for (const { id } of this.#peers.values()) lost(id, false)
     }
     for (const [origin, log] of this.#logs) {
@@ -135,7 +135,7 @@ export class NoticeExchange implements TurnPart {
     }
   }
 
-  /** See `Requests.broadcast`. */
+  /** Queues a notice for all other members. Returns false, and sends nothing, after {@link end}. */
   broadcast(bytes: Uint8Array): boolean {
     if (this.#own.nextStart > 0) return false
     this.#own.append(new Uint8Array(bytes), this.#options.clock.now())
@@ -144,13 +144,13 @@ export class NoticeExchange implements TurnPart {
     return true
   }
 
-  /** See `NoticeProgress.last`. */
+  /** The last notice that this process has broadcast; null if it has none, or may not send yet. */
   get last(): NoticeId | null {
     const { start, last } = this.#own
     return start === 0 || last === 0 ? null : { origin: (this.#host as NoticeHost).id, start, number: last }
   }
 
-  /** See `NoticeProgress.has`. */
+  /** Whether a notice will not be delivered here any more: it was delivered, is lost, or is this member's own. */
   has({ origin, start, number }: NoticeId): boolean {
     const host = this.#host
     if (host === null || origin === host.id || rowOf(host.members, origin) < 0) return true
@@ -158,7 +158,7 @@ export class NoticeExchange implements TurnPart {
     return log !== undefined && (log.start === start ? log.last >= number : log.start > start)
   }
 
-  /** See `NoticeProgress.hasLast`. */
+  /** Whether a member has shut down cleanly, and all its notices have arrived here. */
   hasLast(origin: number): boolean {
     return (this.#logs.get(origin)?.nextStart ?? 0) > 0
   }
@@ -214,7 +214,8 @@ export class NoticeExchange implements TurnPart {
       this.#release(origin, log, nowMs)
       this.#sendNotices(host, origin, log, nowMs)
     }
-    // Without the statuses, the frames of all peers are usually identical, and are sealed once.
+    // The notices leave before the statuses, which differ by peer. Then the frames of all peers are usually identical,
+    // and their checksum is computed once.
     host.frames.send()
     for (const peer of this.#peers.values()) if (peer.isLinked) this.#sendStatus(host, peer, nowMs)
     host.frames.send()

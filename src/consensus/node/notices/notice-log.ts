@@ -12,12 +12,18 @@ interface Retained {
   readonly atMs: number
 }
 
-/** The notices of one process of one member, as far as this replica has them. They are numbered from 1. */
+/**
+ * The notices, or broadcasts outside the log, of one process of one member, as far as this replica has them. They are
+ * numbered from 1.
+ */
 export class NoticeLog {
-  /** These fields are those of {@link NoticePosition}. */
+  /** Identifies the process: a later process of the member has a higher number. */
   start: number
+  /** If the process has shut down after the notice {@link last}, the `start` of its direct successor; otherwise 0. */
   nextStart = 0
+  /** The notices up to this number have arrived, or were skipped. */
   last = 0
+  /** The notices after this number are retained. */
   dropped = 0
   /** The memory of the retained notices. */
   bytes = 0
