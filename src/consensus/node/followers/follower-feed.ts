@@ -24,15 +24,21 @@ import {
 } from './messages.ts'
 import { SharedCheckpoint } from './shared-checkpoint.ts'
 
-/** The size limit of the log: about 290,000 writes of 100 bytes. It takes at most an eighth of the memory budget. */
+/**
+ * The size limit of the log of executed instances: about 290,000 writes of 100 bytes. It also takes at most an eighth
+ * of the memory budget.
+ */
 const MAX_LOG_BYTES = 32 << 20
 
-/** After a follower's last report, the log is kept for this long. So is its entry, unless it has stopped cleanly. */
+/**
+ * The log is kept for this long after the last request of any follower. A silent follower stays in the status for as
+ * long, unless it has stopped cleanly.
+ */
 const KEEP_MS = 600_000
 
 /**
- * A follower that has not reported for this long loses its stream, and its place if another needs it. After a partition
- * or a power loss, its connection may never close here.
+ * A follower that has not reported for this long loses its stream, and its place among the {@link MAX_FOLLOWERS} if
+ * another follower needs it. After a partition or a power loss, its connection may never close here.
  */
 const SILENT_MS = 30_000
 
@@ -91,14 +97,15 @@ function isSilent({ account, reportedMs }: Follower, nowMs: number): boolean {
 export type FeedMetrics = Pick<Metrics, Extract<keyof Metrics, `followers${string}`>>
 
 /**
- * Serves the followers of a member, across its epochs (architecture.md, Followers). Nothing waits for a follower: one
- * that is too slow loses its stream. Until the first one asks, there is no log and no timer.
+ * Sends a member's executed instances to its followers, the replicas that serve reads and do not vote. It outlives
+ * epochs. Nothing waits for a follower: one that is too slow loses its stream. Until the first follower asks, there is
+ * no log and no timer.
  */
 export class FollowerFeed {
   readonly #options: FollowerFeedOptions
   #member!: FeedingMember
   #log: FollowerLog | null = null
-  /** By connection, so that no request can refer to the stream of another. */
+  /** The followers by the account of their connection, so that no request can refer to the stream of another. */
   readonly #followers = new Map<Account, Follower>()
   #checkpoint: SharedCheckpoint | null = null
   #askedMs = 0
@@ -132,7 +139,10 @@ export class FollowerFeed {
     this.#sendSoon()
   }
 
-  /** Called after a freshness check, within a turn. */
+  /**
+   * Called within a turn, when a quorum read has confirmed how fresh this member's state is. Followers whose reads have
+   * a staleness bound learn that at once.
+   */
   confirmed(): void {
     if (this.#followers.values().some(({ stream }) => stream?.hasBound))
       this.#options.clock.soon(() => this.#send('check'))
@@ -245,7 +255,7 @@ export class FollowerFeed {
     if (nowMs - this.#askedMs > KEEP_MS) this.reset()
     if (this.#streams > 0) {
       this.#send('heartbeat')
-      // The next freshness check starts in a turn.
+      // Followers learn their age from this member's quorum reads, and the next of those starts only in a turn.
       if (notReady === null) this.#member.arm()
     } else if (isUnfit) this.#options.flush()
   }

@@ -2,7 +2,10 @@ import { contains } from '../../../core/protocol/executed.ts'
 import type { Account } from '../../flow/memory-budget.ts'
 import { ENTRY_HEADER_BYTES, type Entry, type Position, writeEntry } from './messages.ts'
 
-/** A stream starts at a segment, so a follower that moves gets up to this much again. A larger entry has its own. */
+/**
+ * The usual size of a segment of the log; a larger entry has its own. A follower's stream starts at the beginning of a
+ * segment, so one that moves to this member gets up to this much that it already has.
+ */
 const SEGMENT_BYTES = 256 << 10
 
 export interface Segment {
@@ -60,7 +63,7 @@ export class FollowerLog {
     segment.length += size
   }
 
-  /** Returns the last segment from which on the log has all that `from` lacks, if there is one. */
+  /** Returns the latest segment at which a follower at this position can start without a gap, if there is one. */
   find({ epoch, executed }: Position): Segment | undefined {
     return this.#segments.findLast(({ before }) => before.epoch === epoch && contains(executed, before.executed))
   }

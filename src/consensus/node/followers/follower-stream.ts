@@ -20,17 +20,23 @@ export interface SourceState {
   readonly timeMs: number | null
 }
 
-/** What one follower is sent: the log from a segment on, and beside it a checkpoint if the follower has no state. */
+/**
+ * What one follower is sent: the log from a segment on, and beside it a checkpoint if the follower has no state. Each
+ * request of the follower is a credit, which one piece of the stream answers.
+ */
 export class FollowerStream {
   /** The pieces of the checkpoint that are left; null if there are none. */
   checkpoint: Iterator<Piece | null, void> | null
-  /** Whether the reads of the follower have a bound, so that it gets the result of each freshness check at once. */
+  /** Whether the follower's reads have a staleness bound, so that it must learn of each newer `freshMs` at once. */
   hasBound = false
   readonly #account: Account
   #segment: Segment
   #at = 0
   readonly #credits: Respond[] = []
-  /** The requests that no freshness check has covered yet: when each was sent, and arrived, each on its own clock. */
+  /**
+   * The requests that arrived after the last known `freshMs`: when each was sent, on the follower's clock, and when it
+   * arrived, on the member's.
+   */
   readonly #unconfirmed: { readonly sentMs: number; readonly arrivedMs: number }[] = []
 
   constructor(account: Account, segment: Segment, checkpoint: Iterator<Piece | null, void> | null) {
@@ -39,13 +45,15 @@ export class FollowerStream {
     this.checkpoint = checkpoint
   }
 
-  /** Throws an `EpaxosError` with code `busy` if the follower has too many. */
+  /**
+   * Keeps a request until there is a piece for it. Throws an `EpaxosError` with code `busy` if too many are waiting.
+   */
   addCredit(respond: Respond, sentMs: number, arrivedMs: number): void {
     if (this.#credits.length >= MAX_CREDITS) throw new EpaxosError(ErrorCode.busy, 'too many requests of a follower')
     this.#credits.push(respond)
     const unconfirmed = this.#unconfirmed
     if (unconfirmed.at(-1)?.sentMs === sentMs) return
-    // The oldest stay, so that even a slow check covers one.
+    // The oldest are kept, so that even a `freshMs` from long ago confirms one of them.
     if (unconfirmed.length === MAX_CREDITS) unconfirmed.pop()
     unconfirmed.push({ sentMs, arrivedMs })
   }
@@ -60,7 +68,7 @@ export class FollowerStream {
     if (this.#segment.isEvicted) throw EVICTED
     let bytes = 0
     while (this.#credits.length > 0 && this.#account.bytes < MAX_UNREAD_BYTES && bytes < SEND_BYTES) {
-      // The log comes first, because it is evicted, and the checkpoint waits.
+      // The log goes first, because its segments may be evicted meanwhile, whereas the checkpoint stays.
       const piece = this.#isAtEnd ? this.#nextOfCheckpoint() : this.#nextEntries(source)
       if (piece === null && !(isHeartbeat && bytes === 0)) break
       const results = encodePiece(piece ?? this.#nextEntries(source))

@@ -6,11 +6,14 @@ import { executedBy } from '../checkpoints/checkpoint-sender.ts'
 import type { Segment } from './follower-log.ts'
 import type { EpochInfo, Piece } from './messages.ts'
 
-/** After a checkpoint for followers, a member takes no other for this many times as long, and at least the minimum. */
+/**
+ * After a checkpoint for followers, a member takes no other for this many times as long as that one took, and for at
+ * least {@link MIN_REST_MS}.
+ */
 const REST_FACTOR = 9
 const MIN_REST_MS = 10_000
 
-/** The other sections are specific to a member. */
+/** The sections of a checkpoint that a follower gets. The others are specific to a member. */
 const SECTIONS = [...MACHINE_SECTIONS, 'sessions']
 
 /** A checkpoint that all loading followers share, for as long as the log has what has executed since. */
