@@ -16,7 +16,7 @@ interface Waiter {
 export interface BackupBarrierOptions {
   readonly executor: Executor
   readonly barrier: ProposeBarrier
-  /** See `Checkpointer.take`. */
+  /** Takes a checkpoint at a point after the call, and resolves when it is complete. */
   readonly take: () => Promise<CheckpointReader>
 }
 
@@ -41,7 +41,7 @@ export class BackupBarrier {
     this.#options = options
   }
 
-  /** Whether a barrier is to be proposed. */
+  /** Whether a backup is waiting for a barrier that has not been proposed yet. */
   get waits(): boolean {
     return this.#waiting.length > 0
   }

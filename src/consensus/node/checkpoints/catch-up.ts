@@ -138,7 +138,7 @@ export class CatchUp implements TurnPart {
 
   #onRequest(row: number, ask: CheckpointAsk): void {
     const { core, identity, listener } = this.#options
-    // A copy of a wrong state would give it a second vote.
+    // This replica's state differs from the majority's. A peer that installed it would count as agreeing with it.
     if (core.isOutvoted) return
     listener.asked((identity.members.members[row] as MemberInfo).id, ask)
     this.#sender.receive(row, ask, plus(ask.executed, ask.lacking), this.#options.clock.now())
@@ -170,7 +170,6 @@ export class CatchUp implements TurnPart {
     else this.#setPaused(false)
   }
 
-  /** Pauses or resumes execution. */
   #setPaused(isPaused: boolean): void {
     const { executor, readiness, listener, arm } = this.#options
     if (executor.paused === isPaused) return
@@ -180,7 +179,10 @@ export class CatchUp implements TurnPart {
     listener.feed?.skipsAhead()
   }
 
-  /** Removes what an interrupted transfer has left. An installed checkpoint stays until the state is on disk. */
+  /**
+   * Called when the replica has caught up. Removes the chunks that an interrupted transfer has left. A peer's
+   * checkpoint that was installed stays until this replica has written its own.
+   */
   caughtUp(): void {
     if (this.#installed === 0 && !this.#fetcher.active && !this.#overtaken) this.#options.store.discardReceived()
   }
@@ -266,9 +268,9 @@ export class CatchUp implements TurnPart {
   }
 
   /**
-   * Takes a local checkpoint of the installed state, retrying until it succeeds, and cuts the journal. Until both are
-   * durable, a restart may return this replica to its previous state, so the new one is not announced, and the peer's
-   * checkpoint is kept.
+   * Takes a local checkpoint of the installed state, retrying until it succeeds, and excludes the older journal from
+   * replays. Until both are durable, a restart may return this replica to its previous state. So until then the new
+   * state is not announced to peers, and the peer's checkpoint is kept.
    */
   async #settle(installed: CheckpointReceiver): Promise<void> {
     const { core, checkpointer, clock, failed } = this.#options

@@ -19,7 +19,7 @@ const FIRST_RESPONSE_MS = 500
 const SILENCE_MS = 1000
 const MAX_SILENCES = 2
 
-/** On links where a chunk takes longer than that, the timeout grows by up to this factor. */
+/** On links where a chunk takes longer than {@link SILENCE_MS}, that timeout grows by up to this factor. */
 const MAX_TIMEOUT_FACTOR = 16
 
 /** How long to wait for a closed link to reconnect, in order to keep a partly fetched checkpoint. */
@@ -74,9 +74,12 @@ export class CheckpointFetcher {
   #row = -1
   #lastRow = -1
   #receiver: CheckpointReceiver | null = null
-  /** Chunks that wait for the disk or for an earlier chunk, by number. Chunk 0 is the seal. */
+  /**
+   * Chunks that wait for the disk or for an earlier chunk, by number. Chunk 0 is the seal, which describes the
+   * checkpoint and is sent first.
+   */
   readonly #unwritten = new Map<number, Uint8Array>()
-  /** The end of the chunks that were requested. */
+  /** The number after that of the last chunk that was requested. */
   #asked = 0
   /** The chunks that were requested again after a timeout, until a second copy arrives. */
   readonly #retried = new Set<number>()
@@ -102,7 +105,7 @@ export class CheckpointFetcher {
     this.#options = options
   }
 
-  /** Null if there is no fetch, or if the seal has not arrived yet. */
+  /** Null if there is no fetch, or if the description of the checkpoint has not arrived yet. */
   get progress(): FetchProgress | null {
     const receiver = this.#receiver
     if (!this.active || receiver === null) return null
@@ -318,7 +321,7 @@ export class CheckpointFetcher {
     if (this.#busy) return
     const sender = this.#options.idOf(this.#row)
     const { origin } = this.#receiver ?? {}
-    // A duplicate or stale seal: checkpoint numbers only increase.
+    // The peer has described this checkpoint or a newer one before: its checkpoint numbers only increase.
     if (origin?.sender === sender && number <= origin.number) return
     this.#begun = true
     this.#awaitedWriter = this.#refusal = null

@@ -5,7 +5,10 @@ import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../
 import type { Logger } from '../base/logger.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 
-/** How many checkpoints stay pinned for receivers even if newer ones exist. Each takes disk space. */
+/**
+ * How many checkpoints are pinned: kept open for peers that fetch them, even if newer ones exist. Each takes disk
+ * space.
+ */
 const MAX_PINNED = 2
 
 /** A checkpoint is unpinned after this long without a request. */
@@ -27,7 +30,7 @@ export interface SenderOptions {
   readonly wanted: (row: number, needed: Executed) => number
 }
 
-/** The chunks that a peer has requested and not yet received. Chunk 0 is the seal. */
+/** The chunks that a peer has requested and not yet received. Chunk 0 is the seal, which describes the checkpoint. */
 interface ChunkRequest {
   readonly reader: CheckpointReader
   next: number
@@ -44,9 +47,8 @@ export class CheckpointSender implements TurnPart {
   readonly #requests = new Map<number, ChunkRequest>()
   /** The pinned checkpoints by number, least recently requested first. */
   readonly #pinned = new Map<number, { readonly reader: CheckpointReader; requestedMs: number }>()
-  /** The bytes sent since the start. */
   sentBytes = 0
-  /** The requests deferred with NotYet since the start. */
+  /** How many requests this replica has answered with "not yet", because it had no suitable checkpoint. */
   notYet = 0
 
   constructor(options: SenderOptions) {
@@ -63,7 +65,9 @@ export class CheckpointSender implements TurnPart {
     return this.busy || this.#pinned.size > 0
   }
 
-  /** @param needed what must be in the checkpoint */
+  /**
+   * Handles a peer's request for chunks. `needed` is the set of executed instances that the checkpoint must contain.
+   */
   receive(row: number, ask: CheckpointAsk, needed: Executed, nowMs: number): void {
     if (ask.epoch !== this.#options.epoch) return
     const reader = this.#attempt(() => this.#readerFor(ask, needed, nowMs))

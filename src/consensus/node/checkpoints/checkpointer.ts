@@ -20,26 +20,26 @@ import type { CheckpointLimits } from './write-checkpoint.ts'
 import { headerOf, type Piece, slicesOf } from './write-checkpoint.ts'
 
 /**
- * A checkpoint is also due after this much execution, which a restart would repeat, but not before 1 ms per
- * {@link BYTES_PER_EXECUTION_MS} of the journal growth at which it is due. The larger a state, the longer it waits.
+ * A checkpoint is also due after this much execution time, which a restart would have to repeat. For a large state the
+ * time is longer: 1 ms per {@link BYTES_PER_EXECUTION_MS} of the journal growth that makes a checkpoint due.
  */
 const MIN_EXECUTION_MS = 10_000
 const BYTES_PER_EXECUTION_MS = 8 << 10
 
-/** See {@link CheckpointLimits.minInstances}. */
+/** For a machine with incremental snapshots, a checkpoint is also due after one instance per this much of the last. */
 const BYTES_PER_INSTANCE = 1 << 10
 
 /**
- * Large values are cheap to replay for their size, so the journal may grow by this many times the state.
- * The journal counts as large values if it has this many bytes for each command, and for each ms of execution: one
- * command can also carry many small values.
+ * Large values are cheap to replay for their size, so a journal of them may grow to `growth` times the state before a
+ * checkpoint is due. It counts as such if it has this many bytes for each command, and also for each ms of execution,
+ * because one command can carry many small values.
  */
 const LARGE_VALUES = { growth: 3, bytesPerCommand: 32 << 10, bytesPerMs: 128 << 10 }
 
 /** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
 
-/** The interval between reports of a checkpoint that does not fit. It starts as soon as it fits. */
+/** The interval between warnings about a checkpoint that does not fit on the disk. It starts as soon as it fits. */
 const NO_SPACE_REPORT_MS = 60_000
 
 export interface CheckpointerOptions extends PartOptions, JournalShareOptions {
@@ -52,7 +52,9 @@ export interface CheckpointerOptions extends PartOptions, JournalShareOptions {
   readonly store: CheckpointStore
   readonly limits: CheckpointLimits
   readonly random: () => number
-  /** See {@link restoreCheckpoint}. */
+  /**
+   * Whether the machine and the sessions already have the state of the newest checkpoint, as after a change of epoch.
+   */
   readonly hasState: boolean
   readonly openInitialState?: OpenInitialState | undefined
   readonly barrier: ProposeBarrier
@@ -104,17 +106,22 @@ export class Checkpointer implements TurnPart {
   #lastLiveBytes = 0
   /** A restart does not need the journal up to this value. */
   #number = 0
-  /** The newest checkpoint has no state. Until one has, a restart needs the journal of the previous epoch. */
+  /**
+   * The newest checkpoint omits the machine's state. Until one has it, a restart needs the previous epoch's journal.
+   */
   #lacksState = false
   #retryMs = 0
-  /** When the last checkpoint will have been over for as long as it took. The count per KiB waits for that. */
+  /**
+   * When the last checkpoint will have been over for as long as it took. Until then, {@link BYTES_PER_INSTANCE} makes
+   * no checkpoint due.
+   */
   #restedMs = 0
   #noSpaceReportMs = 0
   /** A checkpoint may be due or is in progress, so turns must call this part. */
   hasWork = true
-  /** See {@link repair}. */
+  /** Whether a call of {@link repair} is in progress. */
   #isRepairing = false
-  /** All records have been appended to the journal in this turn. */
+  /** A checkpoint is due, and all records have been flushed to the journal in this turn, so that it can start. */
   #flushed = false
   #taken = 0
   #ended = false
@@ -164,7 +171,8 @@ export class Checkpointer implements TurnPart {
   /** @param bytes the size of the replayed journal after the last checkpoint */
   replayed(bytes: number): void {
     this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0, commands: 0, executionMs: 0 }
-    // A crash may have lost the cut after an install. The record of this start follows it, and precedes every link.
+    // If a peer's checkpoint was installed, a crash may have lost the cut that follows it, so the cut is repeated. It
+    // is durable before the record of this start, and so before any link opens.
     if (!this.#options.hasState) void this.cutJournal()
   }
 
@@ -188,7 +196,10 @@ export class Checkpointer implements TurnPart {
     return this.#want(this.#wanted)
   }
 
-  /** Like {@link take}, but at a consistent cut of the cluster (backup-barrier.ts). Also rejects with `not_ready`. */
+  /**
+   * Like {@link take}, but the checkpoint has every write that any replica has acknowledged before the call. Also
+   * rejects with `not_ready`.
+   */
   takeForBackup(): Promise<CheckpointReader> {
     return this.#want(this.#backupBarrier)
   }
@@ -237,8 +248,8 @@ export class Checkpointer implements TurnPart {
 
   /**
    * Called after the first checkpoint of a state installed from a peer. Replaying the journal on top of earlier
-   * checkpoints would not reach that state, so such a replay is ruled out. The journal still holds batches that other
-   * members may need. Resolves when the cut is durable.
+   * checkpoints would not reach that state, so the journal is cut: replays no longer see the values before this
+   * checkpoint. The journal still holds batches that other members may need. Resolves when the cut is durable.
    */
   cutJournal(): Promise<void> {
     return this.#options.journal.cut(this.#number + 1)
@@ -254,7 +265,7 @@ export class Checkpointer implements TurnPart {
     return this.#options.mayRollOver && this.owedBytes > this.share.smallestBytes(this.#lastBytes) / 2
   }
 
-  /** Whether this epoch's first checkpoint with state is being written. */
+  /** Whether this epoch's first checkpoint that includes the machine's state is being written. */
   get isWritingState(): boolean {
     return this.#lacksState && this.#writing !== null
   }
@@ -281,10 +292,10 @@ export class Checkpointer implements TurnPart {
 
   turned(nowMs: number): void {
     const isPoint = this.#flushed && this.#options.executor.betweenComponents
-    // With a queue of long commands, every turn would end inside a component.
+    // Execution stops after the current component. With a queue of long commands, no turn would end between two.
     if (this.#flushed) this.#options.executor.atPoint = true
     this.#flushed = false
-    // The state of a closed epoch belongs in the closing checkpoint, which alone says that the epoch has ended.
+    // The epoch has ended here. Its state belongs in the first checkpoint of the next epoch, which records that end.
     if (!isPoint || this.#options.executor.closed) return
     this.#begin(nowMs)
     this.#options.executor.atPoint = false
@@ -354,8 +365,9 @@ export class Checkpointer implements TurnPart {
   get #mayBegin(): boolean {
     if (this.#options.machine.isReleased) return false
     if (this.#options.core.isOutvoted) return false
-    // No cut could tell a checkpoint of an installed state from the previous one, if both had the same journal number.
-    // At the latest, the trial write of the readiness check adds a value.
+    // After a peer's checkpoint is installed, the next local one needs a later journal number than the previous one, or
+    // {@link cutJournal} could not rule out that previous one. At the latest, the trial write by which the replica
+    // becomes ready adds a value.
     if (this.#options.core.durably.isBlocked && this.#options.journal.last === this.#number) return false
     return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#backupBarrier.inFlight
   }
@@ -365,7 +377,7 @@ export class Checkpointer implements TurnPart {
     if (!this.#mayBegin || (!this.#wanted.any && !this.#isGrown(nowMs))) return false
     // For a requested checkpoint, a tighter size estimate is good enough.
     const moreBytes = this.#wanted.any ? Math.min(this.#grownBytes, limits.minBytes) : limits.minBytes
-    // Deleting data is one way out of a lack of space.
+    // The estimate shrinks with the state, so that deleting data is a way out of a lack of space.
     const keptShare = this.#liveBytes < this.#lastLiveBytes ? this.#liveBytes / this.#lastLiveBytes : 1
     const bytes = Math.round(keptShare * this.#lastBytes + moreBytes)
     if (hasSpace(bytes)) return true
@@ -389,7 +401,8 @@ export class Checkpointer implements TurnPart {
 
   /** Whether the journal has grown enough to make a restart slow, or there is no state on disk. */
   #isGrown(nowMs: number): boolean {
-    // A checkpoint would keep a wrong state, which a replay by the right release can still correct.
+    // The state was found to differ from the majority's. A checkpoint would keep it, whereas a replay by the right
+    // release can still correct it.
     if (nowMs < this.#retryMs || this.#options.core.sums.areVoid) return false
     if (this.#lacksState) return true
     if (this.#options.core.openBatches?.delaysCheckpoints === true) return false
@@ -401,7 +414,8 @@ export class Checkpointer implements TurnPart {
     const instances = (executor.counts.instances - this.#point.instances) / this.#dueShare
     if (instances < limits.minInstances) return false
     if (this.#lastBytes <= limits.minBytes && grownBytes >= this.#lastBytes / 2) return true
-    // Any other machine pauses for its whole snapshot.
+    // Only a machine with incremental snapshots can afford frequent checkpoints: any other pauses for the whole
+    // snapshot.
     return (
       machine.incremental !== undefined && nowMs >= this.#restedMs && instances >= this.#lastBytes / BYTES_PER_INSTANCE
     )

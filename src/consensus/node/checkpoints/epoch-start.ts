@@ -17,7 +17,7 @@ export interface EpochStart {
   readonly previous: Membership
 }
 
-/** The cluster id, then both memberships, each after a `u32` with its size. */
+/** The layout is the cluster id, and then both memberships, each after a `u32` with its size. */
 export function encodeEpochStart({ clusterId, members, previous }: EpochStart): Uint8Array {
   const parts = [encodeMembership(members), encodeMembership(previous)]
   const sizes = parts.map(({ length }) => {
@@ -103,7 +103,7 @@ function removedMembers({ members, previous }: EpochStart): MemberInfo[] {
   return previous.members.filter(({ id }) => rowOf(members, id) < 0)
 }
 
-/** The member whose directory has the incarnation; null if there is none. */
+/** The member whose data directory has this incarnation, its random identifier; null if there is none. */
 export function memberWith({ members }: Membership, incarnation: Uint8Array): MemberInfo | null {
   return members.find((member) => Buffer.compare(member.incarnation ?? NO_INCARNATION, incarnation) === 0) ?? null
 }

@@ -7,10 +7,16 @@ import type { Checkpointer } from './checkpointer.ts'
 /** How often a replica that is in no cluster checks its files. A member does so with each check of its disk space. */
 const LEARNER_CHECK_MS = 1000
 
-/** The replica stops after this many failed checkpoints since the last deletion, which may have spoiled the first. */
+/**
+ * The replica stops after this many failed checkpoints. The count restarts at each deletion, which may be what made a
+ * checkpoint fail.
+ */
 const MAX_FAILURES = 3
 
-/** After a lack of space it tries this often, because its stop would lose the state that only its memory has. */
+/**
+ * The same limit for checkpoints that fail for lack of space. It is high, because stopping would lose the state that
+ * only the memory still has.
+ */
 const MAX_SPACE_FAILURES = 300
 
 const RETRY_MS = 1000
@@ -36,8 +42,8 @@ export interface FileWatchOptions {
 
 /**
  * Repairs the data directory if a file that the next start needs is deleted or replaced. Further writes must not be
- * reported as durable, so the replica is not ready meanwhile, and stops if the repair fails. So does one that has
- * started on an empty mount point: once its disk is mounted, the next start finds its data.
+ * reported as durable, so the replica is not ready meanwhile, and stops if the repair fails. A replica that has started
+ * on an empty mount point also stops when its disk is mounted over it; the next start finds its data there.
  */
 export class FileWatch {
   readonly #options: FileWatchOptions
@@ -56,7 +62,10 @@ export class FileWatch {
     this.#options = options
   }
 
-  /** A bootstrapping member may still return to waiting, so the timer runs until {@link stop}. */
+  /**
+   * Starts the checks for the time in which the replica is in no cluster. A member that is bootstrapping may return to
+   * that state, so the timer runs until {@link stop}.
+   */
   start(): void {
     const { clock, node } = this.#options
     this.#stopTimer = clock.every(LEARNER_CHECK_MS, () => node.role.kind === 'learner' && this.check())
@@ -120,7 +129,7 @@ export class FileWatch {
       this.#failures = 0
       await files.rewrite(missing)
     }
-    // Clients wait for the check that ends the repair.
+    // Only a check that finds all files ends the repair, and clients wait for that, so the next one follows at once.
     if (!missing.some(({ needsCheckpoint }) => needsCheckpoint)) return isNew ? this.#check() : undefined
     if (!mayCheckpoint || node.member?.state.isRunning !== true || node.member.checkpointer === null) return
     this.#checkpointing = this.#checkpoint(missing).then(() => {

@@ -18,7 +18,7 @@ import { inSlices } from './slices.ts'
 /** Opens the store of the initial state. The caller closes it. */
 export type OpenInitialState = () => Promise<CheckpointStore>
 
-/** A machine with `keyspace` is in memory, and starts empty. */
+/** A general-purpose store, which is a machine with `keyspace`, lives in memory and always starts empty. */
 function hasInitialState({ keyspace }: StateMachine): boolean {
   return keyspace === undefined
 }

@@ -29,7 +29,8 @@ export class JournalTrimmer {
   }
 
   /**
-   * Also leaves lagging members to a checkpoint once the journal is too long, or too slow to execute.
+   * Trims the journal. Once it is too long, or too slow to execute, it also tells the core to offer lagging members a
+   * checkpoint instead of the old batches.
    *
    * @param number a restart does not need the journal up to this value
    * @param executionMs the time spent on execution since the start
@@ -40,7 +41,8 @@ export class JournalTrimmer {
     const { core, journal, limits } = this.#options
     this.nextMs = nowMs + TRIM_MS
     this.owedFrom = core.oldestOwedValue
-    // A snapshot reads spilled batches, although they may have executed everywhere since it started.
+    // A snapshot in progress may read batches back from the journal, even if they have executed everywhere since it
+    // began.
     const neededFrom = core.openSnapshots > 0 ? this.#trimmedTo + 1 : this.#options.neededByLearner()
     const upTo = Math.min(number, this.owedFrom - 1, neededFrom - 1)
     if (upTo > this.#trimmedTo) journal.trim(upTo + 1)

@@ -10,11 +10,18 @@ const AWAITED_SPEEDUP = 4
 /** An unthrottled write rate, in bytes per ms. */
 const FULL_SPEED = Number.MAX_SAFE_INTEGER
 
-/** See {@link CheckpointLimits.retainedBytes}. */
+/**
+ * A checkpoint in progress retains the data that commands overwrite or delete. It may retain a fixed amount, plus this
+ * fraction of what it has written.
+ */
 const RETAINED_PER_WRITTEN = 1 / 8
+/** From this {@link CheckpointPacing.pressure} on, the checkpoint is written at full speed. */
 const UNTHROTTLED_FROM = 1 / 8
 
-/** After a long command, one slice replaces those of the turns that the command has displaced, up to this many. */
+/**
+ * A turn normally writes one slice. After a long command, it writes one for each turn that the command has displaced,
+ * up to this many.
+ */
 const MAX_MERGED_SLICES = 64
 
 /** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Longer pauses take several. */
@@ -39,7 +46,10 @@ export class CheckpointPacing {
   /** The last slice is still being written, or no slices remain. */
   waits = false
   readonly #options: PacingOptions
-  /** The memory that the machine's snapshot took at its start. Delaying commands would not reduce it. */
+  /**
+   * The memory that the machine's snapshot took at its start. It is left out of {@link pressure}, because delaying
+   * commands would not reduce it.
+   */
   readonly #initialBytes: number
   #isAwaited: boolean
   /** The bytes that the throttle has allowed up to `#pacedMs`. */
@@ -57,7 +67,7 @@ export class CheckpointPacing {
     this.#pacedMs = nowMs
   }
 
-  /** What the checkpoint retains, as a fraction of what it may retain. */
+  /** The overwritten and deleted data that the checkpoint retains, as a fraction of what it may retain. */
   get pressure(): number {
     const { execution, limits, writer } = this.#options
     if (execution.stopped) return 0

@@ -35,7 +35,7 @@ export interface RestoreBackupOptions {
   readonly replicas: number
   /** The name of the new cluster. Default `local`. A shard keeps only its own keys (docs/shards.md). */
   readonly cluster?: string
-  /** The journal implementation of the directory; see `ReplicaOptions`. */
+  /** Whether the directory keeps its journal in plain files, which is the default, or in LMDB. */
   readonly journal?: JournalKind
   /** A new state machine of the kind that the old cluster ran. It is overwritten, and closed. */
   readonly machine: StateMachine | MachineFactory
@@ -54,7 +54,6 @@ const OTHER_MACHINE = 'call restoreBackup with the state machine of the applicat
 /** Disk space needed in addition to the state: LMDB's own pages for the checkpoint and the journal. */
 const SPARE_BYTES = 1 << 20
 
-/** Describes a restored backup. */
 export interface RestoredBackup {
   readonly about: BackupInfo
   readonly header: CheckpointHeader

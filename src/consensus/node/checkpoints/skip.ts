@@ -1,4 +1,4 @@
-/** The instances that an offline backup skips (`BackUpSurvivorOptions.skip`). */
+/** Leaves instances out of an offline backup, so that a cluster can be restored without a command that crashes it. */
 
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { decodeRecords } from '../../../core/codec/core.ts'
@@ -32,7 +32,7 @@ interface BeforeReplay {
 
 /**
  * Throws an `EpaxosError` with code `configuration` if an instance is unknown or already in the checkpoint. Call it
- * before the replay, which a mistyped instance would lead into the poison command.
+ * before the replay: with a mistyped instance, that would run the command that crashes or hangs the process.
  */
 export function assertSkippable(skip: ReadonlySet<string>, state: BeforeReplay): void {
   if (skip.size === 0) return
@@ -57,7 +57,10 @@ export function assertSkippable(skip: ReadonlySet<string>, state: BeforeReplay):
   }
 }
 
-/** What executes in place of a skipped batch: its timers are marked as failed, or they would fire again. */
+/**
+ * Returns what executes in place of a skipped batch: commands that mark the timers that it fires as failed, or they
+ * would fire again. Null if it fires none.
+ */
 export function inPlaceOf({ footprint, commands }: Batch, { keyspace }: StateMachine): Batch | null {
   const marks: Uint8Array[] = []
   const group = new GroupReader()

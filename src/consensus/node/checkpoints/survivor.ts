@@ -97,7 +97,7 @@ const MISMATCH =
   'the journal replays to another state than the replica had: values in the backup may differ from the results that ' +
   'clients received'
 
-/** Chunks of a machine may be of any size. */
+/** The chunks of a machine may be of any size, so they are split into pieces of at most this. */
 const MAX_CHUNK_BYTES = 64 << 10
 
 /**
@@ -194,7 +194,7 @@ async function readState(
   const onMismatch = () => warn(SILENT, MISMATCH)
   const { number } = await restoreCheckpoint({ ...parts, store: kept, journal, identity, openInitialState, onMismatch })
   assertSkippable(skip, { directory: directory.path, members, core, journal, after: number })
-  // No replica gets past the first poison command, so only this replay can find the next one.
+  // No replica gets past the first poison command, so only this replay, which may skip it, can find the next one.
   const poison = new PoisonDetector({
     directory: directory.path,
     epoch: members.epoch,

@@ -17,7 +17,7 @@ import { EPOCH_SECTION, type EpochStart, encodeEpochStart } from './epoch-start.
 /** The sections that hold the applied state. */
 export const STATE_SECTIONS: readonly string[] = [...MACHINE_SECTIONS, 'sessions']
 
-/** Those that a backup needs. The tables about recent commands mean nothing in another cluster. */
+/** The sections that a backup needs. The section `recent`, about recent commands, means nothing in another cluster. */
 export const BACKUP_SECTIONS: readonly string[] = STATE_SECTIONS.filter((name) => name !== 'recent')
 
 /** The time spent per turn, in ms. */
@@ -29,7 +29,9 @@ export interface Contents {
   readonly clusterVersion: ClusterVersion
   /** How the epoch began; null for epoch 0. */
   readonly start: EpochStart | null
-  /** The recorded starts of all members; null if this section is written last. */
+  /**
+   * The records by which each member's data directory and its restarts are recognized; null if `seal` supplies them.
+   */
   readonly members: readonly MemberRecord[] | null
   readonly core: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>
   /**
@@ -108,7 +110,8 @@ export interface FinalFields extends Pick<WriteOptions, 'journal'> {
 /**
  * Writes a complete checkpoint, spread over turns. At the end it atomically becomes the newest one in the directory.
  * Rejects, and changes nothing, with an `EpaxosError`: `storage`, `corrupt` if the contents cannot be read, or the
- * error of `throwIfAborted`. Only a `CheckpointInDoubt` may have changed the directory.
+ * error of `throwIfAborted`. The exception is a `CheckpointInDoubt`, which means that the checkpoint may have become
+ * the newest one.
  */
 export async function writeCheckpoint(options: WriteOptions): Promise<void> {
   const { store, core, state, journal, seal, clock, throwIfAborted } = options
