@@ -6,7 +6,7 @@ import type { FollowSettings } from '../consensus/node/followers/options.ts'
 import { acceptedSecrets } from '../consensus/tls/secrets.ts'
 import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
 
-/** A source is left after this much silence, and a round trip. It sends ten heartbeats a second. */
+/** A follower leaves its member after this much silence, plus a round trip. Members send ten heartbeats a second. */
 const SILENCE_MS = 1200
 
 /** A follower gives up after this many reports that no member has accepted, if a URL has led to another cluster. */
@@ -34,13 +34,14 @@ export function ask(link: Connection, request: FollowRequest): Promise<Uint8Arra
 }
 
 /**
- * The connections of a follower to all members, under its own identity. Each member that is reported to keeps its log,
- * so the follower can move there.
+ * The connections of a follower to all members, which use the follower's own secret, not a client's login. The follower
+ * sends each member a regular report. A member that gets reports keeps a log of what it has recently executed, so the
+ * follower can switch to it without loading a checkpoint.
  */
 export class MemberLinks {
   /** Null until a member has admitted this follower. Members of other clusters are refused from then on. */
   clusterId: string | null = null
-  /** See `Requests.clientUrls`. */
+  /** The client URL of each member, by row, as a member has last reported them. */
   clientUrls: readonly string[] = []
   /** Whether the last member that responded has admitted a client without any credentials. */
   areMembersOpen = false

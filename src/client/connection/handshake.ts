@@ -61,7 +61,8 @@ export class ClientHandshake {
         proof: isFirst ? this.#nonce : await this.#prove(challenge, user, password),
       })
     }
-    // Without a secret that it needs, the replica refuses, and tells whether it belongs to another cluster.
+    // The hello is sent even if the replica needs a secret and this client has none. The replica then refuses, and its
+    // refusal says whether the real cause is that it belongs to another cluster.
     if (!challenge.needsSecret || secret === undefined) return encodeHello({ ...hello, proof: NO_PROOF })
     const bytes = typeof secret === 'string' ? new TextEncoder().encode(secret) : secret
     return encodeHello({ ...hello, proof: await proofOf(bytes, challenge.nonce) })

@@ -50,13 +50,14 @@ export class UnusedTokens {
   /**
    * Returns the commands of the next round; null if none is due.
    *
-   * @param position that of this replica among the members
+   * @param position the index of this replica among the members
    */
   round(nowMs: number, position: number): Uint8Array[] | null {
     if (!this.#keyspace.format.deletesTokens || nowMs < this.#nextMs) return null
     if (this.#reserved.size <= MAX_RESERVED_KEYS + STAGGER_KEYS * position) return null
     const unused = this.#sample().sort((a, b) => a.token - b.token)
-    // The upper half stays, so that the high tokens of busy locks do not raise those of all others beyond 32 bits.
+    // Deleting a token raises the floor to it, and every new lock starts above the floor. So only tokens up to the
+    // median are deleted: otherwise one busy lock could push the tokens of all new locks beyond 32 bits.
     const median = unused[unused.length >> 1]?.token ?? 0
     const commands = RESERVED_PREFIXES.flatMap((prefix) => this.#deletions(prefix, unused, median))
     this.#nextMs = nowMs + (commands.length === 0 ? IDLE_MS : PAUSE_MS)
