@@ -4,7 +4,9 @@ import type { Listeners } from '../base/listeners.ts'
 import type { NotReady } from '../base/not-ready.ts'
 import { OUTAGE_SILENCE_MS, type Resume } from '../base/requests.ts'
 
-/** Requests wait until a change has lasted this long, in ms, or half of the request timeout if that is less. */
+/**
+ * Requests wait until a change of epoch has lasted this long, in ms, or half of the request timeout if that is less.
+ */
 const MAX_WAIT_MS = 1000
 
 /** How often the waiters are checked for an expired limit or a client that has left, in ms. */
@@ -26,17 +28,19 @@ interface Waiter {
 }
 
 /**
- * Lets clients wait for a change of epoch, and resumes them in the order of their arrival. Limits count from the start
- * of the change, so a cluster that does not recover from it delays its refusals only once.
+ * Lets clients wait for a change of epoch, and resumes them in the order of their arrival. The time limit counts from
+ * the start of the change, not from the arrival of a request. So if the cluster does not recover from the change, later
+ * requests are refused at once.
  *
  * The wait counts towards the timeout of a request. A client that ends its input meanwhile is refused, even after a
  * half-close, because it may have failed over.
  */
 export class ChangeWait {
   /**
-   * Whether the requests in flight are on their way to the next epoch. No later request may overtake them.
+   * Whether the requests in flight are being handed over to the next epoch. No later request may overtake them.
    *
-   * Meanwhile only the request timeout ends a write, so an outage that begins during a change must also outlast that.
+   * Meanwhile only the request timeout ends a write. So if the replica loses its quorum during a change, it gives up
+   * these writes only after that timeout.
    */
   isCarrying = false
   /** When the last change began, in ms; minus infinity once it has expired or was ended. */
@@ -45,7 +49,7 @@ export class ChangeWait {
   #limitMs: number
   #waiters: Waiter[] = []
   #isWakeDue = false
-  /** Cancel the timer and the turn listener, which exist only while a client waits. */
+  /** The functions that cancel the timer and the turn listener, which exist only while a client waits. */
   #stops: (() => void)[] = []
 
   constructor(options: ChangeWaitOptions) {
@@ -55,8 +59,8 @@ export class ChangeWait {
   }
 
   /**
-   * Call it when an epoch ends in which the replica has served, or when a ready one begins to repair its files. A
-   * request to a removed one would wait in vain.
+   * Starts the time in which requests wait. Call it when an epoch ends in which the replica has served, or when a ready
+   * replica begins to repair its files. At a replica that `isRemoved` from the cluster, requests do not wait.
    */
   begin(isRemoved: boolean): void {
     if (isRemoved) this.#limitMs = 0
@@ -70,7 +74,10 @@ export class ChangeWait {
     this.#wakeSoon()
   }
 
-  /** See `Requests.isChanging`. */
+  /**
+   * Whether the replica is not ready only because of a recent change, so that its clients should wait rather than fail
+   * over. That ends after {@link OUTAGE_SILENCE_MS}, when they may have failed over anyway.
+   */
   get isChanging(): boolean {
     if (this.sinceMs === Number.NEGATIVE_INFINITY) return false
     const { node, clock } = this.#options
@@ -85,7 +92,10 @@ export class ChangeWait {
     return account?.hasEnded !== true && this.#options.clock.now() < this.sinceMs + this.#limitMs
   }
 
-  /** See `Requests.awaitChange`. */
+  /**
+   * Calls `resume` once, in a later turn: with null when the change is over, or with the reason for a refusal if the
+   * replica is not ready then, the change has lasted `limitMs`, or the client has left.
+   */
   wait(resume: Resume, account?: Account, limitMs = this.#limitMs): void {
     this.#waiters.push({ resume, account, untilMs: this.sinceMs + limitMs })
     if (this.#stops.length > 0) return
@@ -93,7 +103,7 @@ export class ChangeWait {
     this.#stops = [clock.every(CHECK_MS, this.#wakeSoon), listeners.turn.add(() => this.isChanging || this.#wakeSoon())]
   }
 
-  /** Waking after the pending I/O keeps it out of the turn, and reveals the clients that have just left. */
+  /** Waiters are resumed after the pending I/O: outside the current turn, and when the ports know who has just left. */
   readonly #wakeSoon = (): void => {
     if (this.#isWakeDue || this.#waiters.length === 0) return
     this.#isWakeDue = true

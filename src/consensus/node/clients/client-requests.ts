@@ -62,7 +62,7 @@ export interface ServingParts {
   readonly state: { readonly isSuspended: boolean }
   /** Schedules a turn. */
   arm(): void
-  /** Returns the id of a chain that no replica has used before. */
+  /** Returns an id that no replica has used before, for a stream that orders the groups of one client. */
   newChain(): number
 }
 
@@ -74,15 +74,12 @@ interface Availability {
 }
 
 /**
- * The single entry point of client requests into a replica, across all its epochs. A request is refused here, waits
- * for a change of epoch, or is passed to `ReadRoutes`. The response returns in this order:
- *
- * 1. `Executor` executes an instance of this replica, and passes its results to `Proposer.executed`. For a read that
- * bypasses the log, the core reports that the state may be read, and `Reads` applies the commands.
- * 2. `Turns` sends the responses in a turn, within the budget: `Responses.run`, `Reads.run`, `StaleReads.run`. If
- * the epoch ends first, its successor takes over the request.
- * 3. `ResponseMetrics` counts the response.
- * 4. The front end's `respond` encodes it. At the end of the turn (`ReplicaEvents.turn`), the servers flush.
+ * The single entry point of client requests into a replica, across all its epochs. A request is refused here, waits for
+ * a change of epoch, or is passed to the parts of the current epoch. The response returns in this order:
+ * - An instance of this replica executes, or the core reports that a read may bypass the log.
+ * - A turn produces the response, within its budget. If the epoch ends first, the next one takes over the request.
+ * - The response is counted for the metrics.
+ * - The port's `respond` encodes it, and the port flushes at the end of the turn.
  */
 export class ClientRequests extends RequestEntry {
   readonly #replica: Availability
@@ -143,7 +140,8 @@ export class ClientRequests extends RequestEntry {
       // The library would fail over if its ping, an empty stale read, were refused or delayed.
       if (mode === 'stale' && Buffer.compare(group, PING) === 0) return counted(PONG)
     }
-    // A put-back must not wait for a replica that may never catch up.
+    // The replica's own writes, such as returning a popped element whose client has left, must not wait until it is
+    // ready, which it may never be.
     if (reason !== null && !(requester.origin === 'replica' && canPropose(reason)))
       return counted(notReadyRefusal(reason))
     const serving = this.#serving as ServingParts
@@ -176,7 +174,10 @@ export class ClientRequests extends RequestEntry {
     }, requester.account)
   }
 
-  /** Wraps the callback of a group of queries. An epoch that ends refuses those, instead of handing them over. */
+  /**
+   * Wraps the callback of a group of queries, such as listings. An epoch that ends refuses those instead of handing
+   * them over, so they wait for the next epoch here.
+   */
   #holdingAgain(group: Uint8Array, mode: ReadMode, respond: Respond, min: string, requester: Requester): Respond {
     if (!mayWait(mode, requester, false)) return respond
     const [copy, held] = [Uint8Array.from(group), { sinceMs: this.#clock.now(), ...requester }]
@@ -187,7 +188,7 @@ export class ClientRequests extends RequestEntry {
     }
   }
 
-  /** See `Replica.readStale`. */
+  /** Applies one read-only command to the local state at once, and returns its result. Throws a `CommandError`. */
   readStale(command: Uint8Array): Uint8Array {
     const reason = this.#whyNot('stale')
     if (reason !== null) throw new CommandError(ErrorCode.notReady, 'refused', reason.text)
@@ -222,7 +223,8 @@ export class ClientRequests extends RequestEntry {
   isExecutedByAll(token: string): boolean {
     const { core, clusterId, epoch } = this.#serving as ServingParts
     const { slots, epoch: its } = readToken(token, clusterId ?? '')
-    // A floor of zeros does not show that the others have finished the previous epoch.
+    // The floor is what all members have executed in this epoch. While it is all zeros, it does not show that the
+    // others have even finished the previous epoch.
     return its === epoch && core.floor.some(Boolean) && core.floor.every((slot, row) => slot >= (slots[row] as number))
   }
 
@@ -248,7 +250,7 @@ export class ClientRequests extends RequestEntry {
     nowMs: number,
     requester: Requester,
   ): void {
-    // A `min` read needs no quorum, and a replica without one would wait for the time in vain.
+    // A `min` read needs no quorum. A replica without a quorum would hold it in vain, waiting for the agreed time.
     const mayHold = mode !== 'min' || this.#replica.notReady === null
     const seemsExpired = () => mode !== 'min' && to.expiries.mayBeDue(group, Math.floor(this.#clock.wall()))
     if (!mayHold || !to.timeHold.mustHold(group, seemsExpired))
@@ -260,8 +262,8 @@ export class ClientRequests extends RequestEntry {
 }
 
 /**
- * Whether a request may wait for a change of epoch. Put-backs and weak reads never do, and the calls of an embedding
- * application wait in their `CallQueue`, where they can still be aborted.
+ * Whether a request may wait for a change of epoch. The replica's own writes, and `stale` and `min` reads, never do.
+ * The calls of an embedding application wait before they get here, where they can still be aborted.
  */
 function mayWait(mode: ReadMode, { origin }: Requester, isWatching: boolean): boolean {
   return origin === undefined && (isWatching || (mode !== 'stale' && mode !== 'min'))

@@ -7,13 +7,18 @@ import { realClock } from '../base/clock.ts'
 import { ANY_REQUESTER, type ReadMode, type Requester, type Respond } from '../base/requests.ts'
 import { withRepeats } from './reads/repeats.ts'
 
-/** Where a member or a follower takes a request: it is charged and counted, and a read loses its bound. */
+/**
+ * Where a member or a follower takes a request. It charges the work to the client and counts the response. A read with
+ * a staleness bound is served from the local state, or else becomes a linearizable one.
+ */
 export abstract class RequestEntry {
   readonly responses = new ResponseMetrics()
-  /** See `KeyspaceSupport.repeatsReads`. */
+  /**
+   * Whether a read of the state machine may ask to be repeated through the log, because it has found expired entries.
+   */
   protected repeatsReads = false
 
-  /** See `Requests.read`; a write has the mode `log`. */
+  /** Takes a group, and calls `respond` once. A write has the mode `log`. `min` is the token of a `min` read. */
   route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
     const isWatching = isWatch(group)
     // A watch costs nothing while it waits, so it is charged only for its results.
@@ -30,10 +35,13 @@ export abstract class RequestEntry {
   readonly #repeat = (group: Uint8Array, respond: Respond, requester: Requester): void =>
     this.admit(group, 'log', respond, '', requester, false)
 
-  /** See `ReadRoutes.submitWithin`. Also returns false while the state is not readable. */
+  /**
+   * Serves a group from the local state, or refuses it. Returns false, and does neither, if that state is not readable,
+   * may be older than `maxAgeMs`, or may show an expired key.
+   */
   protected abstract submitWithin(group: Uint8Array, maxAgeMs: number, respond: Respond, requester: Requester): boolean
 
-  /** Refuses a request, or passes it on. Only a watch has a number as its mode. */
+  /** Refuses a request, or passes it on. Only for a watch can `mode` be a number, which is its staleness bound. */
   protected abstract admit(
     group: Uint8Array,
     mode: ReadMode,

@@ -24,21 +24,29 @@ export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
   readonly shares?: { readonly sessionBytes: number }
   /** The minimum time for which a session is retained after its last use. */
   readonly ttlMs: number
-  /** See `SessionRegistry.tick`. Default false. */
+  /**
+   * Whether a session whose name a client has chosen keeps its highest request number when it expires. Default false.
+   */
   readonly keepsNames?: boolean
   readonly proposals: Pick<Proposals, 'submitAlone'>
   /** The sweeper sets these flags for the kinds of sessions that are over capacity. */
   readonly limits: Pick<WriteLimits, 'areFull' | 'areCrowded'>
 }
 
-/** The interval between sweeps that only end a generation. Each sweep is a barrier for all commands. */
+/**
+ * A sweep is a command that frees what the sessions of an older generation hold, and begins a new generation. This is
+ * the interval between sweeps while sessions are not full. Each sweep is a barrier for all commands.
+ */
 const GENERATION_MS = 5000
 
 /** Whether the sessions of one kind need a sweep. */
 class SweepTrigger {
   /** The minimum usage since the last sweep. */
   #min: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
-  /** Whether the sessions were full after the last sweep, and after the last two: then sweeps free little. */
+  /**
+   * Whether the sessions were full after the last sweep; and whether after both of the last two, so that sweeps are
+   * futile.
+   */
   #stayedFull = false
   #isFutile = false
 
@@ -64,9 +72,11 @@ class SweepTrigger {
 }
 
 /**
- * Proposes sweeps of the session registry when they are due (sessions.ts). Each replica checks its own registry and
- * proposes a sweep of the current generation; if several do, only the first to execute has an effect. Each member also
- * claims that the current tick of the session clock has elapsed, when its own clock says so (age.ts).
+ * Proposes sweeps of the session registry when they are due. Each replica checks its own registry and proposes a sweep
+ * of the current generation; if several do, only the first to execute has an effect.
+ *
+ * Sessions age by a replicated clock that counts in ticks. Each member proposes a claim that the current tick has
+ * elapsed, when its own clock says so.
  */
 export class Sweeper implements TurnPart {
   readonly #options: SweeperOptions
@@ -86,7 +96,7 @@ export class Sweeper implements TurnPart {
   poll(nowMs: number): void {
     this.#updateLimits()
     const { notReady, identity } = this.#options
-    // If a session were evicted, a retry of its request would be applied a second time.
+    // A read-only cluster evicts no session: a retry of its request would later be applied a second time.
     if (notReady() !== null || identity.members.isReadOnly) return
     this.#sweepIfDue(nowMs)
     this.#claimIfElapsed(nowMs)
@@ -138,7 +148,10 @@ export class Sweeper implements TurnPart {
     })
   }
 
-  /** A tick is measured from when its start executed here, or from the start of this process. */
+  /**
+   * Proposes the claim that the current tick has elapsed. The tick is timed from when the command that began it
+   * executed here, or from the start of this process.
+   */
   #claimIfElapsed(nowMs: number): void {
     const { sessions, core, identity, ttlMs, proposals, keepsNames = false } = this.#options
     const { epoch } = identity.members

@@ -3,15 +3,21 @@ import { countingSuspensions, WantedAge, withMargin } from '../../../base/stalen
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { OwnedRead } from './read-groups.ts'
 
-/** The minimum interval between checks while idle, while stale reads are being served, and for the tightest bound. */
+/**
+ * A check is a quorum read that shows how fresh the state is. These are the minimum intervals between checks: while
+ * nothing asks for the age, while something does, and for the tightest staleness bound.
+ */
 const IDLE_MS = 900
 const ASKED_MS = 100
 const MIN_INTERVAL_MS = 20
 
-/** This many checks start in the time that a bound leaves beyond one check. So a slow check does not miss the bound. */
+/**
+ * The slack of a staleness bound is the bound less the duration of a check. This many checks start within the slack, so
+ * that one slow check does not break the bound.
+ */
 const CHECKS_PER_SLACK = 4
 
-/** The most checks that run at once for the reads with a bound. Otherwise only one does. */
+/** The most checks that run at once while reads have a staleness bound. Otherwise only one does. */
 const MAX_CHECKS = 32
 
 /**
@@ -41,7 +47,7 @@ export class ReadOfAll implements OwnedRead {
 
 interface FreshnessOptions extends Pick<PartOptions, 'clock' | 'arm'> {
   readonly core: Pick<CoreHandle, 'bootstrapped' | 'lastHeartbeatMs' | 'read'>
-  /** Called after each check while reads have a bound. */
+  /** Called after each check while reads have a staleness bound. */
   readonly confirmed: () => void
 }
 
@@ -70,7 +76,10 @@ export class Freshness implements TurnPart {
     this.#elapsed = countingSuspensions(options.clock)
   }
 
-  /** See `Progress.ageMs`. */
+  /**
+   * The local state may lack the writes that were acknowledged in the last `ageMs` ms; null before the first check. It
+   * includes suspensions of the machine, and a margin for its clock.
+   */
   get ageMs(): number | null {
     return this.#fresh === null ? null : withMargin(this.#elapsed() - this.#fresh.elapsedMs)
   }
@@ -87,7 +96,7 @@ export class Freshness implements TurnPart {
     this.#plan(this.#options.clock.now())
   }
 
-  /** Makes the checks frequent enough for this bound, for a while. */
+  /** Makes the checks frequent enough to keep the age below `maxAgeMs`, for a while. */
   want(maxAgeMs: number): void {
     const nowMs = this.#options.clock.now()
     if (!this.#wanted.add(maxAgeMs, nowMs)) return
@@ -95,7 +104,7 @@ export class Freshness implements TurnPart {
     this.#options.arm()
   }
 
-  /** Sets the time of the next check. Returns whether reads have a bound. */
+  /** Sets the time of the next check. Returns whether reads have a staleness bound. */
   #plan(nowMs: number): boolean {
     const maxAgeMs = this.#wanted.at(nowMs)
     const isWanted = maxAgeMs < Number.POSITIVE_INFINITY

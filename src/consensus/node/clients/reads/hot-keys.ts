@@ -1,23 +1,35 @@
 import type { Vector } from '../../../../core/engine/engine.ts'
 import type { CoreHandle, ExecutedView } from '../../../../core/protocol/handle.ts'
 
-/** The bounds of a period, in ms. A longer one gains nothing, because truncated writes have left the index. */
+/**
+ * The bounds of the period for which a written key stays hot, in ms. A longer one gains nothing, because older writes
+ * have left the conflict index.
+ */
 const MIN_PERIOD_MS = 15
 const MAX_PERIOD_MS = 1000
 
-/** This many successful attempts make up for a failed one. Up to that share, attempts cost less than the log. */
+/**
+ * This many successful attempts to read outside the log make up for a failed one. Up to that share of failures,
+ * attempts cost less than the log.
+ */
 const SUCCESSES_PER_FAILURE = 4
 
-/** So do this many reads that were not attempted. Otherwise a long period could prevent all that would shorten it. */
+/**
+ * This many reads that were not attempted also make up for a failure. Otherwise a long period could prevent all the
+ * attempts that would shorten it.
+ */
 const SKIPS_PER_FAILURE = 256
 
-/** The bound of the balance in both directions. One write fails all attempts in flight, so it must exceed those. */
+/**
+ * The bound of the balance of failures, in both directions. One write fails all attempts in flight, so the bound must
+ * exceed their number.
+ */
 const MAX_FAILURES = 1024
 
 /**
- * Predicts whether a read of several keys would probe in vain, because one of them is written meanwhile. A key is hot
- * if it was written in the last one to two periods. The length of a period follows the share of failed attempts, so it
- * grows on a slow or busy machine. Hot keys do not affect the reads of other keys.
+ * Predicts whether an attempt to read several keys outside the log would fail, because one of them is written while the
+ * peers are asked. A key is hot if it was written in the last one to two periods. The length of a period follows the
+ * share of failed attempts, so it grows on a slow or busy machine. Hot keys do not affect the reads of other keys.
  */
 export class HotKeys {
   readonly #core: Pick<CoreHandle, 'unexecutedWriters'> & { readonly executed: Pick<ExecutedView, 'vector'> }
@@ -33,7 +45,10 @@ export class HotKeys {
     this.#core = core
   }
 
-  /** Whether any of the keys, given as pairs of hash lanes, is hot. If so, their read counts as not attempted. */
+  /**
+   * Whether any of the keys, given as the two 32-bit halves of each hash, is hot. If so, their read counts as not
+   * attempted.
+   */
   includesAny(keys: Uint32Array, nowMs: number): boolean {
     const ageMs = nowMs - this.#sinceMs
     if (ageMs >= this.#periodMs) {

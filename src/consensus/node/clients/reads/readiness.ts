@@ -5,7 +5,10 @@ import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import { ReadOfAll } from './freshness.ts'
 
-/** Each row waits this much longer than the previous one before it proposes a hash key, to avoid conflicts. */
+/**
+ * In a new cluster, one member proposes the random key of the machine's hash tables. Each row waits this much longer
+ * than the previous one before it does, to avoid conflicts.
+ */
 const HASH_KEY_STAGGER_MS = 100
 
 /** How long the readiness check may take while the replica is presumed ready. */
@@ -30,8 +33,8 @@ interface ReadinessOptions extends PartOptions {
  * here, and a trial write, which needs its journal and a quorum. Neither blocks other commands: a barrier would stall
  * the whole cluster while this replica has a slow disk or a slow network.
  *
- * In a new cluster, the trial write carries the key of `StateMachine.hashing`, and is a barrier. So a ready replica has
- * executed the key, and every command that it proposes follows the key on all replicas.
+ * In a new cluster, the trial write carries the random key of the machine's hash tables, and is a barrier. So a ready
+ * replica has executed the key, and every command that it proposes follows the key on all replicas.
  *
  * A replica that was ready, and has closed the previous epoch itself, has missed nothing of it. It is presumed ready as
  * soon as it has a quorum, while the check runs.

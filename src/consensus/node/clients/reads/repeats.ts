@@ -2,15 +2,16 @@ import { encodeGroup } from '../../../execution/groups.ts'
 import { NOTHING, ResultReader, ResultWriter, Status } from '../../../execution/results.ts'
 import { type Requester, type Respond, refusalBy } from '../../base/requests.ts'
 
-/** A read that is repeated this often without a result gets the status `crowded`. */
+/** A read that is repeated this often without a result gets the status `crowded`, so that its client sends it again. */
 const MAX_REPEATS = 16
 
 /** Submits a group to the log. */
 type Submit = (group: Uint8Array, respond: Respond, requester: Requester) => void
 
 /**
- * Wraps the callback of a group whose reads may set `ResultBuffer.repeatAs`. A read that is alone in its group is
- * repeated as that command. Others get the status `crowded`, so their clients send them again, alone.
+ * Wraps the callback of a group of reads. A read that has found expired entries has the status `crowded`, and as its
+ * result a command that repeats it through the log. If the read is alone in its group, that command is submitted.
+ * Otherwise the client gets only the status, and so sends the read again, alone.
  */
 export function withRepeats(respond: Respond, requester: Requester, submit: Submit, left = MAX_REPEATS): Respond {
   return (response) => {
@@ -21,7 +22,8 @@ export function withRepeats(respond: Respond, requester: Requester, submit: Subm
     if (!isRepeated) return respond(response)
     const crowded = { outcome: 'done', results: withoutCommands(response.results) } as const
     if (reader.count > 1 || left === 0) return respond(crowded)
-    // In a stream, the read has used its number. After a refusal, its client would give that to another command.
+    // In an ordered stream, the read has used up its request number. So a refusal of the repeat is reported as
+    // `crowded`: after a refusal, the client would give that number to another command.
     const onResponse: Respond = (next) => respond(next.outcome === 'done' || !requester.stream ? next : crowded)
     let group: Uint8Array
     try {
@@ -34,7 +36,9 @@ export function withRepeats(respond: Respond, requester: Requester, submit: Subm
   }
 }
 
-/** The commands may name keys that the client must not know of. */
+/**
+ * Removes the commands that would repeat the reads from the results. They may name keys that the client must not see.
+ */
 function withoutCommands(results: Uint8Array): Uint8Array {
   const [reader, writer] = [new ResultReader(results), new ResultWriter()]
   writer.beginGroup()

@@ -51,7 +51,8 @@ export class StaleReads implements TurnPart {
    * Serves a group of commands from the current state, immediately if the budget of the turn allows. An empty group is
    * a health check: it asks whether the replica is ready.
    *
-   * @param mayLag false if the caller has found none of its keys due, and that must still hold after a wait
+   * @param mayLag whether the group may see keys whose expiry time has passed. If not, the caller has checked that
+   *   there are none, and the check is repeated after a wait
    */
   submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER, mayLag = true): void {
     const { budget, arm, clock } = this.#options
@@ -87,7 +88,7 @@ export class StaleReads implements TurnPart {
     this.#serve(group, group.mayLag ? null : group)
   }
 
-  /** @param waited the same read, if it has waited and must not see a key that has become due */
+  /** @param waited the same read, if it has waited and must not see a key whose expiry time has passed meanwhile */
   #serve(read: StaleRead, waited: ReadGroup | null = null): void {
     if (read.requester.account?.isClosed === true) return read.respond(GONE)
     const { budget, seesDue, toLog, lagMs } = this.#options
@@ -129,7 +130,7 @@ export class StaleReads implements TurnPart {
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)
   }
 
-  /** Stamps the command. Throws an `EpaxosError` if it is not valid as a stale read. */
+  /** Stamps the command with the time. Throws an `EpaxosError` if it is not valid as a stale read. */
   #check(bytes: Uint8Array, start: number, end: number): void {
     const { machine, time } = this.#options
     const keys = this.#keys

@@ -28,10 +28,11 @@ export interface Block {
   readonly changes: Uint8Array
   /** The common prefix of the keys whose changes did not fit even without their values; null if there are none. */
   readonly lost: Uint8Array | null
+  /** The sets of keys that the instance has changed without reporting each change. */
   readonly gaps: readonly ChangeGap[]
 }
 
-/** The blocks of one epoch. Rows and slots have a meaning only within it. */
+/** The blocks of one epoch. Rows and slots are numbered anew in each epoch. */
 export interface Span {
   readonly epoch: number
   /** The position of its first block, which may have been evicted. */
@@ -154,7 +155,10 @@ export class ChangeLog {
     this.#open = larger
   }
 
-  /** Halves the limit on the values of the executing instance. So an instance causes at most 17 of these passes. */
+  /**
+   * Halves the size limit on the values of the executing instance, and drops those above it. Halving bounds the passes
+   * for one instance at 17.
+   */
   #dropLargeValues(): void {
     this.#maxValueBytes = Math.max(this.#maxValueBytes >>> 1, SMALL_VALUE_BYTES)
     const open = this.#open

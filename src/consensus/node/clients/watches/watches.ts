@@ -26,7 +26,10 @@ const MAX_WATCHES = 10_000
 /** After this time a request gets a response even without changes, so that the client knows that the watch is alive. */
 const PROGRESS_MS = 5000
 
-/** A request with a bound gets a response after this share of it, within two limits. Its age includes two waits. */
+/**
+ * A request with a staleness bound gets a response after this share of the bound, within the two limits below. The
+ * client's view ages by up to two such waits.
+ */
 const WAIT_SHARE = 1 / 16
 const MIN_WAIT_MS = 20
 const MAX_WAIT_MS = 1000
@@ -40,7 +43,10 @@ const SCAN_BYTES = 2 << 20
 /** The cost of scanning an instance, in addition to its changes. */
 const BLOCK_WORK = 256
 
-/** The limit for a token without a long key, far above those that replicas issue. More ranges are slow to check. */
+/**
+ * The longest token, not counting a long key at its end. Replicas issue far shorter ones; a longer one could name so
+ * many ranges of slots that it is slow to check.
+ */
 const MAX_TOKEN_LENGTH = 8192
 
 /** The time per turn for watches. */
@@ -50,12 +56,16 @@ const SLICE_MS = 5
 const KEEP_MS = 600_000
 
 /**
- * During that time, the `WATCHED` notice is broadcast at this interval, so that peers know that a client is watching.
+ * While changes are retained for a client, {@link WATCHED} is broadcast at this interval, so that peers retain them
+ * too.
  */
 const BROADCAST_MS = 10_000
 export const WATCHED: Uint8Array = Uint8Array.of(0x57)
 
-/** A starting replica retains changes for this long in case a client is watching: a few notices may be lost. */
+/**
+ * A starting replica retains changes for this long, until a broadcast says that a client is watching. A few may be
+ * lost.
+ */
 const START_MS = 3 * BROADCAST_MS
 
 /** A position, and the epoch that it refers to. The client has seen all earlier epochs. */
@@ -69,7 +79,7 @@ export interface WatchRequest {
   readonly respond: Respond
   /** The time from which {@link PROGRESS_MS} counts. */
   sinceMs: number
-  /** See `WatchOptions.maxAgeMs`. */
+  /** The staleness bound: the client wants responses so often that its view is never older than this. */
   readonly maxAgeMs: number | undefined
   /** It is null until the token was looked up in the log, and out of date while the request is asleep. */
   cursor: Cursor | null
@@ -91,7 +101,7 @@ export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 
 }
 
 /**
- * Serves watch requests (execution/watch.ts) from the recent changes on this replica. Replicas execute independent
+ * Serves watch requests, which are long polls, from the recent changes on this replica. Replicas execute independent
  * writes in different orders, so a token names exactly the instances whose changes the client has seen: the other
  * instances that have executed here come next. If some of those were evicted from the log, the client receives all
  * current keys instead. For that, the state must contain everything that the client has seen, so that no key reverts to
@@ -112,7 +122,7 @@ export class Watches implements TurnPart {
   #closedLog: ChangeLog | null = null
   /** The random name that identifies the current log in tokens. */
   #name = ''
-  /** All requests, oldest first. Each is either awake or asleep, and turns check only those that are awake. */
+  /** All requests, oldest first. Each is either awake, so that turns check it, or in {@link #asleep}. */
   readonly #waiting = new Set<WatchRequest>()
   readonly #awake = new Set<WatchRequest>()
   /** The requests that had seen exactly what had executed here, and that no change has matched since. */
@@ -139,7 +149,7 @@ export class Watches implements TurnPart {
     this.#options = options
   }
 
-  /** The capability of the machine. Without it, no request is accepted and no log is started. */
+  /** The machine's support for watches. If it has none, no request is accepted and no log is started. */
   get #keys(): Watchable {
     return this.#options.machine.watches as Watchable
   }
@@ -235,7 +245,7 @@ export class Watches implements TurnPart {
     if (this.#keys.changed !== this.#listener) this.restart()
   }
 
-  /** Called when the state was replaced, or changes are missing: all watchers receive all keys. */
+  /** Starts a new log, because the state was replaced or changes are missing. All watchers then receive all keys. */
   restart(): void {
     if (this.#log === null) return
     this.#waiting.forEach(this.#wake)
@@ -290,7 +300,10 @@ export class Watches implements TurnPart {
     return contains(this.#executedAt(log), cursor.seen) && !log.isChanging(prefix)
   }
 
-  /** A request that was asleep skips to the end of the log, so it does not need what was evicted meanwhile. */
+  /**
+   * Makes turns check a request again. No change has matched it while it was asleep, so it skips to the end of the log,
+   * and does not need what was evicted meanwhile.
+   */
   readonly #wake = (waiting: WatchRequest): void => {
     if (this.#awake.has(waiting)) return
     this.#asleep.delete(waiting)

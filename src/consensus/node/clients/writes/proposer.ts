@@ -39,7 +39,9 @@ const LAGGED = {
 
 export interface ProposerOptions extends BatchQueueOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly core: Pick<CoreHandle, 'id' | 'bootstrapped' | 'propose' | 'withdraw' | 'unexecutedWriters'>
-  /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
+  /**
+   * The number of own unexecuted instances that are proposed without pacing. Free and held batches each have as many.
+   */
   readonly window: number
   readonly forwarding: ForwardingOptions
   /** Returns the bytes of batches in flight from which no more are proposed; 0 stops all. Default: no limit. */
@@ -65,9 +67,11 @@ interface BatchListener {
 }
 
 /**
- * Proposes or forwards batches, and follows them until they have executed. While the window of own instances is full,
- * or {@link Admission} allows no more work, new groups accumulate in the next batch (protocol.md §6, bounded tails). A
- * batch that has waited there too long is refused: it is certainly not applied.
+ * Proposes or forwards batches, and follows them until they have executed. A batch is free if it waits for no other
+ * replica, and otherwise held; each kind has its own queue and limits.
+ *
+ * While the window of own instances is full, or {@link Admission} allows no more work, new groups accumulate in the
+ * next batch (protocol.md §6). A batch that has waited there too long is refused: it is certainly not applied.
  */
 export class Proposer {
   readonly queue: BatchQueue
@@ -154,7 +158,10 @@ export class Proposer {
     for (const entry of whole.entries) if (!kept.has(entry)) this.#listener.lost(entry, WITHDRAWN)
   }
 
-  /** Makes a no-op of whatever has not reached a quorum. It leaves again only if it is awaited. */
+  /**
+   * Turns the own instances that have not reached a quorum into no-ops. A group is proposed again only if a client
+   * waits.
+   */
   withdraw(): void {
     for (const slot of this.#running.keys()) this.#options.core.withdraw(slot)
     this.held.dropCopies()
@@ -171,7 +178,8 @@ export class Proposer {
   #propose(queued: QueuedBatch, nowMs: number): void {
     const { core, forwarding, clock } = this.#options
     const { batch, route } = queued
-    // Across regions, a thrifty instance is slow if a chosen member fails. Only likely conflicts justify that risk.
+    // Across regions, a proposal to only the nearest quorum (thrifty) is slow if one of those members fails. Only
+    // likely conflicts justify that risk.
     const mayBeThrifty = route !== 'free' || forwarding.steering.peers.floorMs === 0
     queued.proposedMs = nowMs
     queued.idleMs = clock.idle?.() ?? nowMs
@@ -232,7 +240,7 @@ export class Proposer {
   /** Called when an own instance has executed, with the results of its groups in order. */
   executed(slot: number, results: Uint8Array, nowMs: number, reports = NO_REPORTS): void {
     const queued = this.#takeRunning(slot)
-    // A contended batch also waits for its dependencies.
+    // Only a free batch shows the time of the disks: a held one also waits for its dependencies.
     if (queued?.route === 'free') {
       const { clock, forwarding } = this.#options
       const { floorMs } = forwarding.steering.peers
@@ -257,7 +265,7 @@ export class Proposer {
     const queued = this.#takeRunning(slot)
     if (queued === undefined) return
     this.#release(queued)
-    // Only their forwarder knows whether copies are still awaited. It proposes new ones.
+    // The batches were forwarded here. Only their sender knows whether clients still wait, and it proposes them itself.
     if (queued.route === 'copies') return
     this.queue.addAgain(queued)
   }
@@ -293,7 +301,7 @@ export class Proposer {
     yield* this.queue.entries()
   }
 
-  /** See `TurnPart.discount`. */
+  /** Postpones the timeouts of all batches by `ms`, during which long commands have blocked the event loop. */
   discount(ms: number): void {
     this.queue.discount(ms)
     this.held.discount(ms)
@@ -313,7 +321,10 @@ export class Proposer {
     }
   }
 
-  /** What may be in flight, and half as much for the queue, less what is in flight. */
+  /**
+   * The room for large requests: 1.5 times what may be in flight, of which 0.5 is for the queue, less what is in
+   * flight.
+   */
   get room(): WriteRoom {
     const isHeld = !this.held.isEmpty || this.held.running > 0
     const { work, limit, flightMs } = (isHeld ? this.held.admission : this.#admission).load
@@ -339,7 +350,8 @@ export class Proposer {
   /** Whether admission control does not apply to the first free batch. */
   get #isFirstExempt(): boolean {
     const [first] = this.queue.closed
-    // A sweep or a rollover frees the memory that clients may be waiting for.
+    // Internal commands are exempt, because they may free the memory that clients are waiting for. So are small groups
+    // that overtake large ones, unless proposals are stopped altogether.
     return first?.ofClients === false || (first?.overtakes === true && this.#options.flightBytes?.() !== 0)
   }
 

@@ -19,7 +19,9 @@ let batches = 0
  */
 const BATCH_SPAN = 1 / 8
 
-/** The `order` of an internal command that goes first. That of overtaking batches counts from here. */
+/**
+ * The `order` of an internal command that goes first. Batches that overtake others have this added to their `order`.
+ */
 const FIRST_ORDER = Number.MIN_SAFE_INTEGER
 
 export interface QueuedBatch {
@@ -30,11 +32,13 @@ export interface QueuedBatch {
   /** True for the commands of clients, false for the internal commands of replicas. */
   readonly ofClients: boolean
   readonly route: Route
-  /** The batch has copies of batches that this replica forwarded in vain. */
+  /**
+   * Whether the batch has copies of batches that this replica has forwarded to a member that failed to propose them.
+   */
   readonly hasOwnCopies: boolean
-  /** The batch has small groups that go ahead of the waiting batches (overtaking.ts). */
+  /** Whether the batch has small groups that go ahead of the large ones that wait. */
   readonly overtakes?: true
-  /** The execution cost of the batch, as `Budget` counts it. */
+  /** The estimated cost of executing the batch: its bytes, plus a fixed amount for each command. */
   readonly work: number
   /**
    * The time in ms of the first turn that could have proposed the batch; null before that turn. So a long turn of this
@@ -43,7 +47,7 @@ export interface QueuedBatch {
   sinceMs: number | null
   /** When the batch was last proposed, in ms; null if never. */
   proposedMs: number | null
-  /** The idle time of the event loop until then, in ms. */
+  /** The total idle time of the event loop at {@link proposedMs}, in ms. */
   idleMs: number
 }
 
@@ -76,10 +80,9 @@ export interface BatchQueueOptions extends BatchBuilderOptions {
   readonly before?: (group: Uint8Array, isRepeated: boolean) => Uint8Array | null
 }
 
-/** The other parts of `Proposer` that the queue uses. */
 interface QueueParts {
   readonly admission: Admission
-  /** See `HeldBatches`. */
+  /** The queue of the batches that wait for other replicas, or are forwarded to one. */
   readonly held: {
     readonly isEmpty: boolean
     readonly isSteering: boolean
@@ -89,18 +92,18 @@ interface QueueParts {
     split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[]
     add(queued: QueuedBatch): void
   }
-  /** Whether an own unexecuted instance was held. */
+  /** Whether an own unexecuted instance was proposed from `held`. */
   readonly isHeld: (ownSlot: number) => boolean
 }
 
 /**
- * The groups that wait to be proposed: the batch that is being filled, and the closed free ones. Closed batches with
- * another route wait in `HeldBatches`.
+ * The groups that wait to be proposed: the batch that is being filled, and the closed ones that are free, which means
+ * that they wait for no other replica. The other closed batches are passed to `held`.
  */
 export class BatchQueue {
   /** Whether no batch is waiting, closed or not. Only the queue changes it. */
   isEmpty = true
-  /** Null unless admission control holds batches back. */
+  /** Decides which small groups may go ahead of the waiting batches; null unless admission control holds those back. */
   overtaking: Overtaking | null = null
   readonly #options: BatchQueueOptions
   readonly #admission: Admission
@@ -109,7 +112,7 @@ export class BatchQueue {
   /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
   #entries: Entry[] = []
   #sinceMs: number | null = null
-  /** What has admitted the groups of the batch that is being filled; null if they do not overtake. */
+  /** The {@link overtaking} that has let the groups of the current batch go ahead; null if they do not. */
   #admittedBy: Overtaking | null = null
   /** The closed batches, by `order`. */
   readonly #closed: QueuedBatch[] = []
@@ -136,7 +139,10 @@ export class BatchQueue {
     return this.#closed[0]?.order ?? Number.POSITIVE_INFINITY
   }
 
-  /** The route of unparsed input is unknown, so it must fit among the free batches and among the held ones. */
+  /**
+   * The work that long pipelines may add now. Their input is not parsed yet, so it must fit among the free batches and
+   * also among the held ones.
+   */
   get pipelineRoom(): number {
     const room = Math.min(this.#admission.pipelineRoom(this.#closedWork), this.#parts.held.pipelineRoom)
     return room - this.#builder.work
@@ -160,7 +166,7 @@ export class BatchQueue {
 
   /**
    * Adds the expiries that must precede a group, and copies and validates the group. The caller must then {@link add}
-   * or {@link drop} it. Throws like `BatchBuilder.prepare`.
+   * or {@link drop} it. Throws an `EpaxosError` if it is invalid.
    */
   prepare(group: Uint8Array, nowMs: number, isStamped: boolean): PreparedGroup {
     const admittedBy = this.overtaking?.admit(group.length) === true ? this.overtaking : null
@@ -175,7 +181,7 @@ export class BatchQueue {
     return this.#prepareSomewhere(group, isStamped)
   }
 
-  /** See `BatchBuilder.add`. */
+  /** Adds the group that was prepared last, which has this size. `allowance` is null if it is not limited. */
   add(entry: Entry, prepared: PreparedGroup, bytes: number, allowance: GroupAllowance | null): void {
     this.#builder.add(prepared, bytes, allowance)
     this.#entries.push(entry)
@@ -187,7 +193,9 @@ export class BatchQueue {
     this.#builder.drop()
   }
 
-  /** Like {@link drop}, and returns a stamped copy of the group, which has this size. */
+  /**
+   * Like {@link drop}, and returns a copy of the group, which has this size, with the time that was stamped into it.
+   */
   withdraw(bytes: number): Uint8Array {
     this.#builder.drop()
     return this.#builder.copy(bytes)
@@ -272,7 +280,7 @@ export class BatchQueue {
     return null
   }
 
-  /** See `TurnPart.discount`. */
+  /** Postpones the timeouts of the queued batches by `ms`, during which long commands have blocked the event loop. */
   discount(ms: number): void {
     if (this.#sinceMs !== null) this.#sinceMs += ms
     for (const queued of this.#closed) if (queued.sinceMs !== null) queued.sinceMs += ms

@@ -17,7 +17,10 @@ const BATCH_BYTES = 1 << 20
 const BATCH_KEYS = MAX_FOOTPRINT_KEYS >>> 4
 const BATCH_WORK = 8 << 20
 
-/** The work of a byte that a write returns. A batch is then full when the results of more writes would not fit. */
+/**
+ * The work that is counted for each byte that a write returns. It is chosen so that a batch is full when the results of
+ * more writes would not fit.
+ */
 const RESULT_WORK = BATCH_WORK / MAX_INSTANCE_RESULT_BYTES
 
 export function isFullBatch(bytes: number, keys: number, work: number): boolean {
@@ -34,12 +37,12 @@ export class BatchBuilder {
   readonly #slab = new Slab()
   /** The size of the batch in bytes. */
   length = 0
-  /** The estimated cost of executing the batch, in the units of `Budget`. */
+  /** The estimated cost of executing the batch: its bytes, plus a fixed amount for each command. */
   work = 0
   readonly #options: BatchBuilderOptions
   #opened = 0
   readonly #keys = new FootprintBuilder()
-  /** The mark in `#keys` before the last group. */
+  /** The position in `#keys` before the last group, to which {@link drop} returns. */
   #mark: readonly [number, number, number] = [0, 0, 0]
   #commands = new Uint8Array(1 << 16)
   #ends: GroupEnd[] = []
@@ -55,7 +58,7 @@ export class BatchBuilder {
 
   /**
    * Copies the group to the end of the batch and validates it there, because validation modifies its bytes. The caller
-   * must then add or drop it. Throws what {@link prepareGroup} throws.
+   * must then add or drop it. Throws an `EpaxosError` if it is invalid.
    *
    * @param isStamped the group keeps its existing timestamp
    */

@@ -9,8 +9,8 @@ const KEYS_PER_CALL = 1024
 const LARGE_GROUP_WORDS = 1 + 2 * 128
 
 /**
- * Returns the keys of the batch (their lower hash lanes) that cannot be accessed without waiting: they are written by
- * an unexecuted instance of another replica, or by an own instance that `isBlocked`.
+ * Returns the keys of the batch (as the lower 32 bits of their hashes) that cannot be accessed without waiting: they
+ * are written by an unexecuted instance of another replica, or by an own instance that `isBlocked`.
  */
 export function blockedKeys(
   { batch: { footprint }, ends }: FullBatch,

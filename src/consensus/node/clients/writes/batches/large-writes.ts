@@ -6,8 +6,9 @@ import type { QueuedBatch } from './batch-queue.ts'
 export const OWN_BATCH_BYTES = 4 * LARGE_BATCH_BYTES
 
 /**
- * The free batches of large groups that are in flight across regions. On a slow or lossy link they take many seconds,
- * although no replica is busy. They must not fill the window, the limit on work and the queue for small writes.
+ * The batches of large groups that are in flight across regions, and wait for no other replica's writes. On a slow or
+ * lossy link they take many seconds, although no replica is busy. They must not fill the window, the limit on work and
+ * the queue for small writes.
  */
 export class LargeWrites {
   /** The work of the batches in flight. */

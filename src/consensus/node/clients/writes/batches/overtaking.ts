@@ -15,7 +15,7 @@ const GROUP_COST_BYTES = 256
 /** Overtaking batches take at most this fraction of the window, so that they cannot starve the others. */
 const WINDOW_SHARE = 1 / 2
 
-/** What this file needs of a `QueuedBatch`. */
+/** A batch of this replica that waits or is in flight. */
 interface OwnBatch {
   readonly batch: Batch
   readonly entries: readonly unknown[]
@@ -50,7 +50,10 @@ export class Overtaking {
     return true
   }
 
-  /** Splits a batch of admitted groups into a `free` part that overtakes, and a `blocked` one that must not. */
+  /**
+   * Splits a batch of admitted groups into a `free` part that overtakes, and a `blocked` part that must not, because it
+   * interferes with a waiting batch.
+   */
   split(small: FullBatch, waiting: Iterable<OwnBatch>): Part[] {
     this.#batchesLeft--
     const [own, earlier] = [new KeyCounts(), new KeyCounts()]

@@ -9,8 +9,10 @@ import type { FullBatch, GroupEnd } from './batching.ts'
  *
  * - `free`: it waits for no other replica, as far as this one knows.
  * - `blocked`: it waits for writes of other replicas, or is likely to. Anything that interferes with it waits too.
- * - `steered`: it is forwarded to the best-placed member, because of a contended key or of full forwarding.
- * - `copies`: it consists of forwarded batches, and no client waits for this instance.
+ * - `steered`: it is forwarded to the best-placed member, because it has a contended key, or because that member asks
+ *   for all writes.
+ * - `copies`: it consists of batches that were forwarded, which this replica proposes; no client waits for this
+ *   instance.
  */
 export type Route = 'free' | 'blocked' | 'steered' | 'copies'
 
@@ -52,7 +54,7 @@ function routesOf(fullBatch: FullBatch, keys: RouteKeys): Route[] {
   const { batch, ends } = fullBatch
   const { footprint } = batch
   const routes = new Array<Route>(ends.length).fill('free')
-  // The footprint does not say which group interferes with everything.
+  // The footprint says that some group interferes with everything, but not which, so the batch cannot be split.
   if ((footprint[0] as number) >= EVERYTHING) return routes.fill('blocked')
   const earlier = { blocked: new KeyCounts(), steered: new KeyCounts() }
   const blocked = [earlier.blocked, ...keys.blocked]

@@ -1,10 +1,13 @@
-/** Keeps a write that its client has given up from taking effect later (architecture.md, Outages). */
+/** Keeps a write that its client has given up from taking effect later. */
 import { ErrorCode } from '../../../../../core/base/errors.ts'
 import { groupSize } from '../../../../execution/groups.ts'
 import type { Entry } from '../groups/entry.ts'
 import type { QueuedBatch } from './batch-queue.ts'
 
-/** The final response to a group that was left out. A retry that has joined it since then is sent again. */
+/**
+ * The final response to a group that was left out of its batch. If a retry has begun to wait for the group since then,
+ * this response makes its client send it again.
+ */
 export const WITHDRAWN = {
   outcome: 'refused',
   code: ErrorCode.busy,

@@ -1,7 +1,7 @@
 import type { Footprint } from '../../../../../core/engine/footprint.ts'
 import { allKeysOf, hasAny, type KeyRanges } from '../../../../../core/engine/key-counts.ts'
 
-/** How long a key stays contended after the last write of another site. */
+/** How long a key stays contended after the last write by a client of another replica. */
 const CONTENDED_MS = 3000
 
 /** While this many keys are contended, conflicts on further keys are ignored. */
@@ -12,17 +12,18 @@ const EXPIRY_INTERVAL_MS = 100
 
 interface ContendedKey {
   untilMs: number
-  /** The own writes in the instance that is executing. Its other writes of the key are those of other sites. */
+  /** How many writes of the key in the executing instance are from this replica's clients, and so do not extend it. */
   ownWrites: number
 }
 
 /**
- * The contended keys, as the lower lanes of their hashes. A key is contended from its first conflict on, until no other
- * site has written it for {@link CONTENDED_MS}. The end cannot depend on conflicts, because forwarding prevents them.
+ * The contended keys, as the lower 32 bits of their hashes. Writes of such keys are forwarded to one member, which
+ * prevents conflicts. So a key is contended from its first conflict until no other site, which is a replica with its
+ * clients, has written it for {@link CONTENDED_MS}.
  *
- * A conflict is a new batch that finds an unexecuted write of the key by another site, or an own instance that has met
- * an unknown one. This site's forwarded writes execute in another row, but do not count. After a fallback, a batch may
- * still conflict with its own late copy.
+ * A conflict is a new batch that finds an unexecuted write of the key by another site, or an own instance to which
+ * peers have added such a write as a dependency. This site's forwarded writes execute in another row, but do not count.
+ * If this site has had to propose a forwarded batch itself, the batch may still conflict with its late copy.
  */
 export class Contention {
   readonly #keys = new Map<number, ContendedKey>()

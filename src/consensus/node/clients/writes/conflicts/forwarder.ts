@@ -11,7 +11,10 @@ import { joinBatches } from '../batches/splitting.ts'
 import { awaitedPart } from '../batches/withdrawal.ts'
 import type { Steering } from './steering.ts'
 
-/** A target must have a batch executed within this time plus {@link TIMEOUT_ROUND_TRIPS} of the longest round trip. */
+/**
+ * The member to which a batch is forwarded, its target, must have it executed within this time plus
+ * {@link TIMEOUT_ROUND_TRIPS} times the longest round trip.
+ */
 const TIMEOUT_MS = 500
 const TIMEOUT_ROUND_TRIPS = 4
 
@@ -20,9 +23,9 @@ export interface ForwardingOptions {
   readonly steering: Steering
   /** Sends a batch to the member in this row. It may be lost. */
   readonly send: (row: number, batch: Batch) => void
-  /** Returns the id of a chain that no replica has ever used. */
+  /** Returns an id that no replica has ever used, for a new sequence of forwarded batches. */
   readonly newChain: () => number
-  /** Returns `SessionRegistry.ticks`. */
+  /** Returns the time of the replicated clock by which sessions and unused chains expire, in ticks. */
   readonly ticks: () => number
 }
 
@@ -44,9 +47,9 @@ interface Forwarded {
 }
 
 /**
- * Sends batches to another member, which proposes them (architecture.md, Conflicts and forwarding). The batches form a
- * chain, so they execute in order and at most once, however many copies are proposed. If the target fails or loses a
- * batch, this replica proposes its own copies. It builds the results when it executes the first copy, in whichever row.
+ * Sends batches to another member, the target, which proposes them. The batches are the numbered steps of a chain, so
+ * they execute in order and at most once, however many copies are proposed. If the target fails or loses a batch, this
+ * replica proposes its own copies. It builds the results when it executes the first copy, in whichever row.
  */
 export class Forwarder implements ForwardListener {
   /** The keys of the batches in flight. */
@@ -61,7 +64,7 @@ export class Forwarder implements ForwardListener {
   #target: number | null = null
   /** The last step that was sent; null before the first step of a chain. */
   #last: ChainStep | null = null
-  /** The tick of the session clock in which the chain was last known to be open. */
+  /** The value of `ticks` when the chain was last known not to have expired. */
   #openTicks = 0
 
   constructor(options: ForwarderOptions) {
@@ -77,12 +80,12 @@ export class Forwarder implements ForwardListener {
     return this.#inFlight.length
   }
 
-  /** Whether a batch may be sent to this row now. It could overtake batches that took another way. */
+  /** Whether a batch may be sent to this row now. While batches are in flight elsewhere, it could overtake them. */
   maySendTo(row: number): boolean {
     return this.#inFlight.length === 0 || this.#target === row
   }
 
-  /** @param queued a batch whose `proposedMs` is now */
+  /** Forwards a batch with this many commands. Its `proposedMs` must be the current time. */
   send(row: number, queued: QueuedBatch, commands: number): void {
     const forwarded = { queued, parts: [queued], ...this.#nextStep(this.#inFlight[0]?.step) }
     this.#inFlight.push(forwarded)
@@ -150,7 +153,8 @@ export class Forwarder implements ForwardListener {
   }
 
   hasWaiter(group: number): boolean {
-    // Which of the parts the copy holds is known only at its end.
+    // Copies may have left out different groups, and which one executes is known only at its end. So any of them
+    // counts.
     return (this.#inFlight[0] as Forwarded).parts.some(({ entries }) => entries[group]?.hasWaiter)
   }
 

@@ -1,15 +1,21 @@
 import type { PeersView, PeerView } from '../../../../../core/protocol/handle.ts'
 
-/** The sum of the latencies changes only by more than this fraction, so that jitter does not move the best member. */
+/**
+ * The announced cost changes only by more than this fraction, so that jitter does not change which member is the best.
+ */
 const HYSTERESIS = 0.05
 
-/** The latency that counts for a site without a stable link. It cannot forward, so its writes conflict with all. */
+/**
+ * The latency that counts for a peer without a stable link. It cannot forward its writes, so they conflict with all.
+ */
 const UNLINKED_MS = 1000
 
-/** A longer silence is a failure of the link. The failure timeout would miss it, because it adapts to silences. */
+/**
+ * A longer silence counts as a failure of the link. The failure detector would miss it, because it adapts to silences.
+ */
 const SILENCE_MS = 700
 
-/** A heartbeat that is this late may be such a silence for the peers. */
+/** A heartbeat that is sent this late may look like a silence of {@link SILENCE_MS} to the peers. */
 const STALL_MS = 400
 
 /** A link that has failed twice must stay up for this long to be stable. The time doubles with each further failure. */
@@ -19,12 +25,18 @@ const MAX_BACKOFF_MS = 32_000
 /** The failures of a link are forgotten when it has been up for this long. */
 const FAILURE_MEMORY_MS = 60_000
 
-/** The delay of a member is sampled in periods. It rises if the last few were all higher, and falls more slowly. */
+/**
+ * The delay of a member is sampled in periods. It rises once it was higher in all of the last {@link RISING_PERIODS},
+ * and falls once it was lower in all of the last {@link FALLING_PERIODS}.
+ */
 const PERIOD_MS = 300
 const RISING_PERIODS = 3
 const FALLING_PERIODS = 12
 
-/** Any busy member has delays up to this. If they counted, the load of a target would move the target. */
+/**
+ * Any busy member has delays up to this. If they counted, the load of the forwarded writes would by itself make another
+ * member the best.
+ */
 const ORDINARY_DELAY_MS = 100
 
 /** How much the disk and the event loop of this member delay a write. A single stall does not change it. */
@@ -96,7 +108,8 @@ export interface Health {
 }
 
 /**
- * The cost of this member as a target: the sum, over all sites, of the latency of a write that they forward here.
+ * The cost of this member as the target of forwarded writes: the sum, over all members, of the latency of a write that
+ * they forward here.
  *
  * Each latency is the round trip to this member, its round trip to the nearest majority, and the delay of its own disk
  * and event loop. Slow members of its quorum are not included.
@@ -105,7 +118,7 @@ export class ForwardingCost {
   readonly #peers: PeersView
   readonly #links: readonly LinkHistory[]
   readonly #delay = new Delay()
-  /** The part of the cost for this site and those with stable links. */
+  /** The part of the cost for this member and the peers with stable links. */
   #linkedMs = 0
 
   constructor(peers: PeersView) {
@@ -113,7 +126,10 @@ export class ForwardingCost {
     this.#links = peers.others.map((peer) => new LinkHistory(peer))
   }
 
-  /** Whether this member is slow, or loss or overload adds more than half a floor to the round trip to a peer. */
+  /**
+   * Whether this member is slow, or loss or overload lengthens the round trip to a peer by more than half the round
+   * trip to the nearest majority.
+   */
   get isDegraded(): boolean {
     const { others, floorMs } = this.#peers
     return this.#delay.ms > 0 || others.some((peer) => peer.alive && peer.roundTripMs - peer.distanceMs > floorMs / 2)

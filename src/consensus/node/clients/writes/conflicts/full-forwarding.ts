@@ -1,4 +1,7 @@
-/** How long full forwarding lasts. It prevents all conflicts, so only its end can show whether it is still needed. */
+/**
+ * How long the other members forward all their writes. That prevents all conflicts, so only its end can show whether it
+ * is still needed.
+ */
 const DURATION_MS = 30_000
 
 /** Full forwarding starts after this many consecutive periods in which it would have been faster. */
@@ -12,11 +15,11 @@ const AFTERMATH_MS = 2500
 const MIN_COMMANDS = 32
 
 /**
- * Decides at the target when the other members forward all their writes (architecture.md, Conflicts and forwarding).
+ * Decides at the target, the member to which contended writes are forwarded, when the others forward all their writes.
  * That pays if commands wait longer for their dependencies, in sum, than their detours through the target would take.
  *
- * The target decides for all, because a site that proposes its own writes keeps the gain, while its conflicts delay the
- * others.
+ * The target decides for all. A member that decided for itself would keep its own writes fast, while their conflicts
+ * delay the others.
  */
 export class FullForwarding {
   /** When full forwarding ends, in ms. */

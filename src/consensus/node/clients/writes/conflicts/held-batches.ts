@@ -15,16 +15,19 @@ import type { Steering } from './steering.ts'
 /** The limit on the waiting batches of clients, and separately on those that other members have forwarded. */
 const MAX_HELD_BYTES = 16 << 20
 
-/** The number of forwarded batches in flight, in windows. They use no slots here, and their target merges them. */
+/**
+ * The limit on forwarded batches in flight, as a multiple of `window`. It is high because they use no slots here, and
+ * the member that proposes them merges them.
+ */
 const FORWARDED_WINDOWS = 16
 
 const ALL_KEYS = { interferes: () => true }
 
 export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
   readonly gate: Gate
-  /** See `ProposerOptions.flightBytes`. It also bounds the forwarded batches that wait here. */
+  /** Returns the limit on the bytes of batches in flight. It also bounds the forwarded batches that wait here. */
   readonly flightBytes?: () => number
-  /** See `ProposerOptions.window`. */
+  /** The number of unexecuted instances that may be proposed from here without pacing. */
   readonly window: number
   readonly steering: Steering
   readonly forwarder: Forwarder
@@ -37,12 +40,13 @@ export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 
 }
 
 /**
- * The batches that depend on other replicas: all but the free ones (`Route`). They have their own queue, window and
+ * The batches that are held because they wait for writes of other replicas, or are forwarded to the member that
+ * proposes contended keys (the target). All other batches are free. Held batches have their own queue, window and
  * admission control, so a key that is contended, or waits for a recovery, does not stall free batches. Waiting batches
  * are merged when they leave.
  *
- * Batches that interfere execute in the order of their arrival. Slots ensure that within one row, and the chain ensures
- * it for forwarded batches. So a batch waits while one that interferes with it is in flight the other way.
+ * Batches that interfere execute in the order of their arrival. Slots ensure that within one row, and sequence numbers
+ * for forwarded batches. So a batch waits while one that interferes with it is in flight the other way.
  */
 export class HeldBatches {
   /** Whether no batch is waiting or forwarded. Only this class changes it. */
@@ -75,7 +79,7 @@ export class HeldBatches {
     this.#forwarding = new Pacer(options)
   }
 
-  /** See `Admission.pipelineRoom`. */
+  /** The work that long pipelines may add to the waiting batches now. */
   get pipelineRoom(): number {
     return this.admission.pipelineRoom(this.#work)
   }
@@ -89,7 +93,7 @@ export class HeldBatches {
   /**
    * Splits a new batch by route.
    *
-   * @param blocked its keys that wait for instances of other replicas, as the lower lanes of their hashes
+   * @param blocked its keys that wait for instances of other replicas, as the lower 32 bits of their hashes
    */
   split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[] {
     const { steering, forwarder, clock } = this.#options
@@ -99,7 +103,8 @@ export class HeldBatches {
     if (peers.floorMs > 0 && blocked.size > 0) steering.examine(batch.footprint, forwarder.keys, nowMs)
     this.#countKeys()
     const local = [new KeyCounts(blocked), this.#keys.blocked]
-    // A group follows earlier forwarded ones that it interferes with. So a session is routed as a whole.
+    // A group is forwarded if it interferes with earlier forwarded ones. The writes of a session all interfere, so they
+    // all take the same way.
     const forwarded = [this.#keys.steered, forwarder.keys]
     const isFull = steering.isFullForwarding(nowMs)
     if (steering.target(nowMs) === null || (contention.size === 0 && !isFull)) {
@@ -141,7 +146,9 @@ export class HeldBatches {
     return true
   }
 
-  /** Discards the copies that have not been proposed. Their forwarder proposes new ones. */
+  /**
+   * Discards the batches that other members have forwarded, and that are not proposed yet. Their senders propose them.
+   */
   dropCopies(): void {
     this.#copies.length = this.#copiesBytes = 0
   }
@@ -239,7 +246,10 @@ export class HeldBatches {
     return count
   }
 
-  /** See `BatchQueue.takeOverdue`. A batch that was forwarded is never refused: a copy of it may execute. */
+  /**
+   * Removes and returns a batch that must be refused, because it did not fit or has waited too long; null if there is
+   * none. A batch that was forwarded is never refused: a copy of it may execute.
+   */
   takeOverdue(nowMs: number): QueuedBatch | null {
     if (this.#refused.length > 0) return this.#refused.shift() as QueuedBatch
     const at = this.#waiting.findIndex(({ proposedMs }) => proposedMs === null)
@@ -258,7 +268,7 @@ export class HeldBatches {
     return [...this.#options.forwarder.takeAll(), ...waiting, ...this.#refused.splice(0)]
   }
 
-  /** See `TurnPart.discount`. */
+  /** Postpones the timeouts of all batches by `ms`, during which long commands have blocked the event loop. */
   discount(ms: number): void {
     for (const queued of this.#waiting) (queued.sinceMs as number) += ms
     for (const queued of this.#options.forwarder.batches) (queued.proposedMs as number) += ms
@@ -310,7 +320,9 @@ function countMergeable(batches: readonly QueuedBatch[], isWanted = (_: QueuedBa
   return count
 }
 
-/** The result has the order of the last batch, which may interfere with free batches that arrived before it. */
+/**
+ * Joins batches into one. It gets the `order` of the last, which must not overtake free batches that arrived before it.
+ */
 function merged(batches: readonly QueuedBatch[]): QueuedBatch {
   const last = batches.at(-1) as QueuedBatch
   if (batches.length === 1) return last

@@ -10,8 +10,8 @@ import { ForwardingCost, type Health, isHeard } from './forwarding-cost.ts'
 import { FullForwarding } from './full-forwarding.ts'
 
 /**
- * A new ranking takes effect after this time plus the longest round trip. A failure changes the costs of all members,
- * and they cannot be compared until each has noticed it and sent a heartbeat.
+ * A new ranking of the members by cost takes effect after this time plus the longest round trip. A failure changes the
+ * costs of all members, and they cannot be compared until each has noticed it and sent a heartbeat.
  */
 const SETTLE_MS = 500
 
@@ -35,9 +35,9 @@ export interface SteeringOptions {
 }
 
 /**
- * Decides which keys are steered, and to which member (architecture.md, Conflicts and forwarding). Each member
- * announces its cost, and the member with the lowest one is the target. There is no election: replicas that disagree
- * only lose speed.
+ * Decides which keys are contended across regions, and to which member their writes are forwarded. Each member
+ * announces its cost, the total latency if all forwarded to it, and the member with the lowest one is the target. There
+ * is no election: replicas that disagree only lose speed. A site is a member with its clients.
  */
 export class Steering implements TurnPart {
   readonly contention = new Contention()
@@ -51,7 +51,9 @@ export class Steering implements TurnPart {
   #rankedMs = 0
   #avoided = { row: -1, untilMs: 0 }
   readonly #full = new FullForwarding()
-  /** When nothing could last execute, in ms. Until then, each committed instance was waiting for its dependencies. */
+  /**
+   * When execution last had nothing to do, in ms. An instance that was committed by then was waiting for dependencies.
+   */
   #idleMs = 0
   #commands = 0
 
@@ -61,7 +63,7 @@ export class Steering implements TurnPart {
     this.#ownCost = new ForwardingCost(options.peers)
   }
 
-  /** Returns the cost for a heartbeat (see {@link ForwardingCost.update}), or 0 if nothing should be forwarded here. */
+  /** Returns this member's cost for a heartbeat, as an integer in ms, or 0 if nothing should be forwarded here. */
   announceCost(health: Health, nowMs: number): number {
     const { row, peers, isEnabled, acceptsWrites } = this.#options
     this.#cost = 0
@@ -144,7 +146,8 @@ export class Steering implements TurnPart {
   executed({ row, batch, deps, initDeps, committedMs }: InstanceView, commands: number, nowMs: number): void {
     if (batch === null) return
     const { peers, contention } = this
-    // A site that is farther away than the nearest majority also has a longer round trip to its own majority.
+    // The detour that forwarding here would cost the proposer is at most this member's round trip to a majority: a site
+    // that is farther away than that also has a longer round trip to its own majority.
     const detourMs = Math.min(peers.of(row).distanceMs, peers.floorMs)
     const waitedMs = Math.max(0, this.#idleMs - committedMs)
     this.#full.count(commands - this.#commands, waitedMs - detourMs)
@@ -159,7 +162,8 @@ export class Steering implements TurnPart {
     const { engine } = this.#options
     const [start, end] = allKeysOf(footprint).written
     const keys = footprint.subarray(start, Math.min(end, start + 2 * EXAMINED_KEYS))
-    // A barrier makes no key contended. It counts as a writer of every key, so an unused hash finds the last ones.
+    // A barrier makes no key contended, but counts as a writer of every key. The writers of a hash that no key has are
+    // the last barriers, so instances up to those are left out.
     const writers = engine.writersBeyond(keys, union(known, engine.writers(0, 0)))
     for (let at = 0; at < writers.length; at += 3) {
       const [index, row, slot] = [writers[at] as number, writers[at + 1] as number, writers[at + 2] as number]

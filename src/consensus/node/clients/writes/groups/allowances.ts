@@ -8,15 +8,21 @@ import type { WorkCredit } from '../../../limits/work-credit.ts'
 import type { Entry } from './entry.ts'
 import { WorkShares } from './work-shares.ts'
 
-/** The grants of a replica without a memory limit. */
+/** Grants every group any growth of the state, for a replica without a memory limit. */
 const UNLIMITED_GROWTH: GrowthGrants = { grant: () => UNLIMITED_GRANT, release: () => {} }
 
-/** The growth that a group of this size asks for at first. Ordinary commands and the scripts of queues need less. */
+/**
+ * The growth of the state that a group of this size asks for at first, in bytes. Ordinary commands and the scripts of
+ * job queues need less.
+ */
 function usualGrowth(bytes: number, commands: number): number {
   return (16 << 10) + 4 * bytes + 512 * commands
 }
 
-/** Chooses the allowance of each attempt to execute a group. A result is valid until the next call. */
+/**
+ * Chooses the allowance of each attempt to execute a group: the work, memory, reply size and growth of the state that
+ * it may use. An allowance is valid only until the next one is chosen.
+ */
 export class AttemptAllowances {
   readonly workShares = new WorkShares()
   readonly #max: MaxAllowances
@@ -67,7 +73,8 @@ export class AttemptAllowances {
     allowance.memory = memory
     allowance.reply = reply - resultBytes
     allowance.isReplyFinal = resultBytes === 0
-    // A write of the store halts if its reply needs more. A read or another state machine would lose its result.
+    // Only writes of the store can be limited like this: they halt and are resent if their reply needs more. A read, or
+    // a command of another state machine, would lose its result.
     if (writeCommands === count && requester.acceptsLargeReplies && entry.room === null) this.#limitReply()
     allowance.growth = entry.grant?.bytes ?? 0
     allowance.room = entry.grant?.room ?? Number.POSITIVE_INFINITY

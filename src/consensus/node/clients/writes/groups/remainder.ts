@@ -3,7 +3,10 @@ import { GroupReader } from '../../../../execution/group-reader.ts'
 import { encodeGroup } from '../../../../execution/groups.ts'
 import { MergedResults, type Status } from '../../../../execution/results.ts'
 
-/** After a halt, an attempt asks for this multiple of the growth that is known to be needed. */
+/**
+ * After a group has halted for lack of growth, the next attempt asks for this multiple of the growth of the state that
+ * is known to be needed.
+ */
 const GROWTH_FACTOR = 4
 
 /** The size of the length field before each command. */
@@ -15,11 +18,13 @@ export class Remainder {
   readonly bytes: number
   readonly headerBytes: number
   readonly results = new MergedResults()
-  /** The growth that the next command needs at least; 0 if unknown. */
+  /** The growth of the state that the next command needs at least, in bytes; 0 if unknown. */
   neededGrowth = 0
   /** Whether the last attempt had too little room for a reply. */
   lacksReplyRoom = false
-  /** Whether the next command needs that growth from the workers' part of the reserve. */
+  /**
+   * Whether the next command takes an element from a queue, and needs the workers' reserve above the memory limit.
+   */
   isMove = false
   readonly #sessionId: Uint8Array
   readonly #first: number
@@ -28,7 +33,7 @@ export class Remainder {
   /** The net growth of the last attempt, if it was positive. */
   #lastGrowth = 0
 
-  /** @param group a validated and stamped group, which must not be modified afterwards */
+  /** @param group a validated group with its timestamps, which must not be modified afterwards */
   constructor(group: Uint8Array) {
     const reader = new GroupReader()
     reader.reopen(group, 0)
@@ -69,8 +74,8 @@ export class Remainder {
   }
 
   /**
-   * Returns a group of the next `count` commands. They keep their stamps, as if they had been delayed, so they need the
-   * same resources again.
+   * Returns a group of the next `count` commands. They keep their timestamps, as if they had been delayed, so they need
+   * the same resources again.
    *
    * @param acknowledged the highest number that the client has acknowledged in another group of the session
    */
@@ -82,7 +87,7 @@ export class Remainder {
     return encodeGroup(commands, { session: this.#sessionId, first, acknowledged: upTo })
   }
 
-  /** The growth to ask for in the next attempt, in addition to the usual amount. */
+  /** The growth of the state to ask for in the next attempt, in addition to the usual amount. */
   get extraGrowth(): number {
     return GROWTH_FACTOR * (this.#lastGrowth + this.neededGrowth)
   }

@@ -15,7 +15,10 @@ import type { WorkShares } from './work-shares.ts'
 
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
 
-/** A group waits for its share of work for this many request timeouts, as it would in the log behind long commands. */
+/**
+ * A group that needs much work waits for its turn for this many request timeouts, as it would in the log behind long
+ * commands.
+ */
 const SHARE_TIMEOUTS = 10
 
 export interface ResendsOptions {
@@ -33,9 +36,9 @@ export interface ResendsOptions {
 }
 
 /**
- * Resends what is left of a halted group, and the groups behind it in its stream, and merges the results of all
- * attempts. Replicated state keeps the order (architecture.md, Streams), so this class only avoids attempts that cannot
- * run.
+ * Resends what is left of a group that has halted, because its allowance ran out, and the groups behind it in the
+ * ordered stream of its client. It merges the results of all attempts. A group that waits here is parked. Replicated
+ * state keeps the order, so this class only avoids attempts that cannot run.
  *
  * A group of which some commands have executed is never refused. If it cannot go on, its clients get the results so
  * far, and the status `deferred` for the rest.
@@ -53,7 +56,9 @@ export class Resends {
   readonly #streams = new Map<string, OpenStream>()
   /** The streams that may have parked groups. Those that wait for their share of work take turns in this order. */
   readonly #stalled = new Set<OpenStream>()
-  /** The writes that have halted for lack of work, and of which nothing has executed; the oldest is about the first. */
+  /**
+   * The writes that have halted for lack of work, and of which nothing has executed, in roughly the order of arrival.
+   */
   readonly #unserved = new Set<Entry>()
 
   constructor(options: ResendsOptions) {
@@ -88,7 +93,7 @@ export class Resends {
     return true
   }
 
-  /** Parks a group that may not be queued now. It must be validated and stamped. */
+  /** Parks a group that may not be queued now. It must be validated, and have its timestamps. */
   hold(entry: Entry, group: Uint8Array): void {
     entry.stream ??= streamOfOne(entry, group.length)
     entry.remainder = new Remainder(group)
@@ -173,7 +178,7 @@ export class Resends {
     }
   }
 
-  /** See `TurnPart.discount`. */
+  /** Postpones the timeouts of the parked groups by `ms`, during which long commands have blocked the event loop. */
   discount(ms: number): void {
     for (const stream of this.#stalled) stream.deadlineMs += ms
   }
@@ -188,7 +193,10 @@ export class Resends {
     return parked
   }
 
-  /** Resends or ends the first group that is not sent. Returns false if it must wait for credit, room or its turn. */
+  /**
+   * Resends or ends the first group that is not sent. Returns false if it must wait: because the stream has resent too
+   * many bytes, for memory, or for its turn to use much work.
+   */
   #resend(stream: OpenStream): boolean {
     const entry = stream.entries[stream.sent] as Entry
     // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
@@ -218,7 +226,8 @@ export class Resends {
       return true
     }
     const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
-    // The commands behind a move must not spend what it is granted.
+    // A command that takes a job from a queue may get memory from the reserve for workers. It goes alone, so that the
+    // commands behind it cannot spend that.
     const count = remainder.isMove ? Math.min(paid, 1) : paid
     if (count === 0 || entry.room?.isWaiting === true) return false
     const group = remainder.next(count, entry.requester.stream === 'session' ? stream.acknowledged : 0)
@@ -230,7 +239,10 @@ export class Resends {
     return true
   }
 
-  /** Whether a group has its share of work. An expensive write that went ahead of older ones could get them refused. */
+  /**
+   * Whether a group may now get the work that it needs. An expensive write also waits for much older ones that have
+   * halted: if it went first, they would be refused for overwriting a newer write.
+   */
   #hasTurn(entry: Entry): boolean {
     if (!this.#options.workShares.admits(entry)) return false
     const [oldest] = this.#unserved
@@ -265,7 +277,9 @@ export class Resends {
     this.#options.settle(entry, { outcome: 'done', results: (entry.remainder as Remainder).finish(rest) })
   }
 
-  /** @param isComplete whether the group has used all its numbers, so that the attempts behind it can run */
+  /**
+   * @param isComplete whether all commands of the group have run, so that the attempts behind it in the stream can run
+   */
   #remove(entry: Entry, isComplete: boolean): void {
     const { stream } = entry
     if (stream === null) return

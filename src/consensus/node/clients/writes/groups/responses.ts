@@ -13,7 +13,7 @@ interface Executed {
 export class Responses {
   /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
   pending = false
-  /** The unfinished entries that a retry can join, by `Entry.key`. */
+  /** The unfinished entries that a retry can join, by their session and request numbers. */
   readonly joinable = new Map<string, Entry>()
   /** The executed groups, and the index of the first one without a response. */
   readonly #executed: (Executed | null)[] = []
@@ -69,7 +69,7 @@ export class Responses {
   }
 }
 
-/** Tells the clients of an entry that its outcome is unknown. The entry goes on. */
+/** Tells the clients of an entry that its outcome is unknown. The group may still execute. */
 export function reportUnknown(entry: Entry, code: ErrorCode, message: string): void {
   const onSettled = (listener: Respond) => {
     entry.late ??= []

@@ -3,16 +3,21 @@ import { MAX_TRANSFER_MS } from '../../../../../core/protocol/timing.ts'
 import { onlyStatus, Status } from '../../../../execution/results.ts'
 import { type GroupResponse, type Respond, type Stream, whenSettled } from '../../../base/requests.ts'
 
-/** Each stream occupies a session on every replica. With more than this share of them, sweeps would close others. */
+/**
+ * Each stream occupies a session on every replica. If streams took more than this share of the limit on sessions, those
+ * of clients would be closed to make room.
+ */
 const SESSION_SHARE = 1 / 4
 
 /** Beyond this many resting streams, the oldest one is lent again. */
 export const MAX_RESTING = 256
 
 /**
- * Lends streams (architecture.md, Streams) to clients while they have groups in flight, and then reuses them. All
- * groups of a stream interfere, so its next client would wait at every member that has yet to receive a large group of
- * the previous one. A stream therefore rests after a large group.
+ * Lends streams to clients while they have groups in flight, and then reuses them. A stream orders groups by numbering
+ * their commands, and its replicated state is called a chain.
+ *
+ * All groups of a stream interfere, so its next client would wait at every member that has yet to receive a large group
+ * of the previous one. A stream therefore rests after a large group.
  */
 export class StreamPool {
   readonly #newChain: () => number
@@ -63,7 +68,7 @@ class PooledStream implements Stream {
   #abandoned = 0
   #unsettled = 0
   #isClosing = false
-  /** A sweep has closed the chain, so none of its groups will run. */
+  /** The chain was closed to free memory for sessions, so none of its groups will run. */
   #hasExpired = false
 
   constructor(newChain: () => number, release: (stream: Stream, chain: number) => void) {
@@ -77,7 +82,8 @@ class PooledStream implements Stream {
     this.#last += count
     this.#unsettled++
     const onResponse = (response: GroupResponse) => {
-      // A group without a predecessor is otherwise deferred only in an outage, and a new chain does no harm.
+      // If a group without a predecessor is deferred, its chain has expired. The only other cause is that the replica
+      // has given up its clients, and then a new chain does no harm.
       if (response.outcome === 'done' && place.number === place.after + 1) {
         this.#hasExpired = onlyStatus(response.results) === Status.deferred
       }

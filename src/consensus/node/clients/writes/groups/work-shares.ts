@@ -5,7 +5,10 @@ import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import { LIGHT_WORK, UNIT_NS } from '../../../../flow/work.ts'
 import type { Entry, OpenStream } from './entry.ts'
 
-/** The spare work that first trials share, and the work of all retrials, as parts of the work limit. */
+/**
+ * A trial is an attempt to execute a group with less than the maximum work. First trials share one pool of spare work,
+ * and retrials, which are larger second ones, another. These are their sizes, as parts of the work limit.
+ */
 const SPARE_PART = 3 / 2
 const RETRIALS_PART = 1 / 2
 
@@ -37,10 +40,10 @@ export class WorkShares {
   spareWork = 0
   retrialWork = 0
   #expensive: Entry | null = null
-  /** The last work limit, as far as trials grow with it. */
+  /** The work limit of the last attempt, capped at {@link MAX_BASE_WORK}. The pools and the trials scale with it. */
   #baseWork = MAX_BASE_WORK
 
-  /** Whether the next attempt of a halted group may be made now. */
+  /** Whether a group that has run out of work may make its next attempt now. */
   admits({ isExpensive, neededWork }: Entry): boolean {
     if (isExpensive) return this.#expensive === null
     return neededWork === 0 || this.retrialWork < RETRIALS_PART * this.#baseWork
@@ -57,7 +60,7 @@ export class WorkShares {
     const ofPeak = Math.min(MARGIN * peakWork, MAX_PEAK_PART * this.#baseWork)
     const ofWrite = UNIT_NS * (LIGHT_WORK + MARGIN * extraWork) + ofPeak
     const predicted = ofWrite / TRIAL_SHARE + MARGIN * UNIT_NS * (bytes + count * (COMMAND_WORK + extraWork))
-    // A few writes cannot use the whole trial of their group.
+    // One write may use only {@link TRIAL_SHARE} of a trial, so a few writes cannot use all of it.
     const usable = Math.min(writeCommands * TRIAL_SHARE, 1)
     let added = neededWork
     if (neededWork > 0) entry.retrialWork = Math.ceil(usable * neededWork)
