@@ -48,7 +48,7 @@ export class CheckpointSender implements TurnPart {
   /** The pinned checkpoints by number, least recently requested first. */
   readonly #pinned = new Map<number, { readonly reader: CheckpointReader; requestedMs: number }>()
   sentBytes = 0
-  /** How many requests this replica has answered with "not yet", because it had no suitable checkpoint. */
+  /** How many requests this replica has deferred with "not yet", because it had no suitable checkpoint. */
   notYet = 0
 
   constructor(options: SenderOptions) {

@@ -22,7 +22,7 @@ export interface SourceState {
 
 /**
  * What one follower is sent: the log from a segment on, and beside it a checkpoint if the follower has no state. Each
- * request of the follower is a credit, which one piece of the stream answers.
+ * request of the follower is a credit: its response is one piece of the stream.
  */
 export class FollowerStream {
   /** The pieces of the checkpoint that are left; null if there are none. */

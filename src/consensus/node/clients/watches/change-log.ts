@@ -32,7 +32,7 @@ export interface Block {
   readonly gaps: readonly ChangeGap[]
 }
 
-/** The blocks of one epoch. Rows and slots are numbered anew in each epoch. */
+/** The blocks of one epoch. Each epoch numbers its rows and slots by itself. */
 export interface Span {
   readonly epoch: number
   /** The position of its first block, which may have been evicted. */
