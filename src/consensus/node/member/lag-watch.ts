@@ -9,6 +9,12 @@ import type { NoticeExchange } from '../notices/notice-exchange.ts'
 const LAG_MS = 2000
 const CAUGHT_UP_MS = 500
 
+/**
+ * Until a member lags, its measurements overlap, and one begins at this interval. One at a time would notice the lag
+ * only when it is far above the threshold, and the writes in flight would then take too long to get their replies.
+ */
+const OVERLAP_MS = 100
+
 /** After giving up its clients, a member must keep up for this long. The time doubles with each relapse. */
 const FIRST_PROBATION_MS = 5000
 const MAX_PROBATION_MS = 80_000
@@ -23,6 +29,13 @@ export const YIELD_MS = 1000
 /** A member asks for at most this much time, and regains a share of the time in which it is ready. */
 const MAX_CREDIT_MS = 60_000
 const CREDIT_SHARE = 0.1
+
+/** A number of executed instances that the member has to reach, and since when, in ms. */
+interface Goal {
+  readonly instances: number
+  sinceMs: number
+  hasGap: boolean
+}
 
 /** What a process remembers across epochs, in ms. */
 export class LagHistory {
@@ -56,8 +69,8 @@ export class LagWatch implements TurnPart {
   isLagging = false
   readonly history: LagHistory
   readonly #options: LagWatchOptions
-  /** The instances to reach, and since when, in ms; null between two measurements. */
-  #goal: { readonly instances: number; sinceMs: number; hasGap: boolean } | null = null
+  /** The measurements in progress, oldest first. */
+  #goals: Goal[] = []
   /** The result of the last measurement, in ms, and whether the lag had stopped growing. */
   #lastMs = 0
   #keepsPace = false
@@ -73,18 +86,20 @@ export class LagWatch implements TurnPart {
     const { history } = this
     const passedMs = Math.min(nowMs - this.#polledMs, YIELD_MS)
     // One gap of the event loop is left to the threshold for pauses. A series of them is lag.
-    if (this.#goal?.hasGap === false && nowMs - this.#polledMs > CAUGHT_UP_MS) {
-      this.#goal.sinceMs += nowMs - this.#polledMs
-      this.#goal.hasGap = true
+    if (nowMs - this.#polledMs > CAUGHT_UP_MS) {
+      for (const goal of this.#goals.filter(({ hasGap }) => !hasGap)) {
+        goal.sinceMs += nowMs - this.#polledMs
+        goal.hasGap = true
+      }
     }
     this.#polledMs = nowMs
     if (!this.isLagging) history.creditMs = Math.min(history.creditMs + CREDIT_SHARE * passedMs, MAX_CREDIT_MS)
-    if (!this.isLagging && this.#goal === null && !this.#options.executor.isBehind) return
+    if (!this.isLagging && this.#goals.length === 0 && !this.#options.executor.isBehind) return
     const instances = this.#executedByMajority
     if (instances === undefined) {
       // Without a majority of others to serve the clients, the readiness check decides alone.
       this.isLagging = false
-      this.#goal = null
+      this.#goals = []
       return
     }
     const lagMs = this.#measure(instances, nowMs)
@@ -110,16 +125,22 @@ export class LagWatch implements TurnPart {
     return ready.map(({ executed }) => sumOf(executed)).sort((a, b) => b - a)[quorums.slow - 1]
   }
 
-  /** Ends the measurement if it is complete, and starts the next. Returns the age of the current one, in ms. */
+  /** Ends the measurements that are complete, and starts the next. Returns the age of the oldest one, in ms. */
   #measure(instances: number, nowMs: number): number {
     const { core, executor } = this.#options
-    const goal = this.#goal
-    if (goal !== null && executor.isBehind && sumOf(core.executed.vector) < goal.instances) return nowMs - goal.sinceMs
-    const tookMs = goal === null ? 0 : nowMs - goal.sinceMs
-    this.#keepsPace = tookMs <= this.#lastMs
-    this.#lastMs = tookMs
-    this.#goal = executor.isBehind ? { instances, sinceMs: nowMs, hasGap: false } : null
-    return 0
+    const [oldest] = this.#goals
+    const executed = sumOf(core.executed.vector)
+    const goals = executor.isBehind ? this.#goals.filter((goal) => executed < goal.instances) : []
+    if (oldest === undefined || goals[0] !== oldest) {
+      const tookMs = nowMs - (oldest?.sinceMs ?? nowMs)
+      this.#keepsPace = tookMs <= this.#lastMs
+      this.#lastMs = tookMs
+    }
+    const last = goals.at(-1)
+    const isDue = last === undefined || (!this.isLagging && nowMs >= last.sinceMs + OVERLAP_MS)
+    if (executor.isBehind && isDue) goals.push({ instances, sinceMs: nowMs, hasGap: false })
+    this.#goals = goals
+    return nowMs - (goals[0]?.sinceMs ?? nowMs)
   }
 
   #beginIfDue(lagMs: number, nowMs: number): void {
@@ -131,6 +152,8 @@ export class LagWatch implements TurnPart {
     // A member that returns after a restart or an outage is not known to be slow.
     this.#keepsPace = history.probationMs === 0
     if (this.#keepsPace) this.#lastMs = Number.POSITIVE_INFINITY
+    // Only measurements that lie far apart show whether the lag still grows.
+    this.#goals.length = 1
     this.isLagging = true
     this.#options.outages.onLag(wasReady)
   }

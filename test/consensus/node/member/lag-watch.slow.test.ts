@@ -255,6 +255,20 @@ for (const slowdown of [1.2, 2, 4]) {
     }))
 }
 
+for (const speed of [0.5, 0.55, 0.6, 0.65]) {
+  test(`gives up its clients soon after it is 2 s behind, if it keeps ${speed} of the pace`, () =>
+    withMembers(async (members, { members: runners }) => {
+      const gapMs = 10
+      members.takesMs.splice(0, 3, 1, 1, gapMs / speed)
+      members.stream(gapMs)
+      await members.until(() => members.hangUps[2] === 1, 20_000)
+      const [ahead, , behind] = runners.map(({ member }) => member.core.executed.vector[0]) as [number, number, number]
+      const lagMs = (ahead - behind) * gapMs
+      // The member learns the progress of its peers from their heartbeats, which it handles late.
+      assert.ok(lagMs >= 2000 && lagMs < 2300, `${lagMs} ms`)
+    }))
+}
+
 /** Returns when member 2 has lagged, and has just caught up. */
 async function lagOnce(members: Members, { wait }: PausableCluster): Promise<void> {
   members.stream(2 * COMMAND_MS)
