@@ -1,5 +1,5 @@
 import type { LoopClock } from '../base/clock.ts'
-import { AcceptDebt } from './accept-priority.ts'
+import { AcceptPriority, BEFORE_HEAVY_INPUT } from './accept-priority.ts'
 import { Scarcity } from './backpressure.ts'
 import { type Contender, FairQueue, MAX_WAIT_MS, type Reason } from './fair-queue.ts'
 import { RestingTasks } from './rests.ts'
@@ -68,7 +68,7 @@ export class Scheduler {
   lightQuantumWork: number = MIN_QUANTUM_WORK
   readonly #clock: LoopClock
   readonly #queue = new FairQueue()
-  readonly #acceptDebt: AcceptDebt
+  readonly #accepts: AcceptPriority
   /** The predicted work that heavy connections have in flight, and that light ones have submitted since a quantum. */
   #heavyWork = 0
   #lightWork = 0
@@ -90,7 +90,7 @@ export class Scheduler {
     this.room = room
     this.scarcity = new Scarcity(clock)
     this.first = new RestingTasks(clock, () => this.#schedule())
-    this.#acceptDebt = new AcceptDebt(clock)
+    this.#accepts = new AcceptPriority(clock, BEFORE_HEAVY_INPUT)
   }
 
   /** The number of connections that wait for a quantum. */
@@ -168,7 +168,7 @@ export class Scheduler {
     this.#heavyWork -= heavyWork
     this.#queue.count(contender, reason, work - heavyWork)
     this.#queue.charge(contender, work)
-    this.#acceptDebt.incur()
+    this.#accepts.worked()
     if (this.waiting > 0) this.#schedule()
   }
 
@@ -215,7 +215,7 @@ export class Scheduler {
     this.#spentWork += spentWork
     contender.quantumMs = this.#clock.now()
     this.#queue.chargeQuantum(contender, reason, spentWork)
-    this.#acceptDebt.incur()
+    this.#accepts.worked()
     if (this.#spentWork >= SLICE_WORK) this.#schedule()
     return work
   }
@@ -223,7 +223,7 @@ export class Scheduler {
   #schedule(): void {
     if (this.#isScheduled) return
     this.#isScheduled = true
-    this.#acceptDebt.resume(this.#clock.now())
+    this.#accepts.skipTo(this.#clock.now())
     this.#clock.soon(this.#runSlice)
   }
 
@@ -232,11 +232,12 @@ export class Scheduler {
     const nowMs = clock.now()
     const mayWait = nowMs < this.#sliceMs + MAX_WAIT_MS
     if (this.scarcity.isScarce && mayWait) return clock.after(SLICE_MS, this.#runSlice)
-    if (this.#acceptDebt.update(nowMs) && mayWait) return clock.soon(this.#runSlice)
+    if (this.#accepts.update() && mayWait) return clock.soon(this.#runSlice)
+    this.#accepts.skipTo(nowMs)
     this.#sliceMs = nowMs
     this.#spentWork = this.#misjudgedWork = 0
     this.lightQuantumWork = MIN_QUANTUM_WORK
-    if (this.first.run()) this.#acceptDebt.incur()
+    if (this.first.run()) this.#accepts.worked()
     this.#refuseLate(nowMs)
     const isBlocked = !this.#runQuanta(nowMs)
     this.#isScheduled = (this.waiting > 0 && !isBlocked) || this.#spentWork >= SLICE_WORK

@@ -1,5 +1,5 @@
 import * as assert from 'uvu/assert'
-import { AcceptPriority } from '../../../src/consensus/flow/accept-priority.ts'
+import { AcceptPriority, BEFORE_TURNS } from '../../../src/consensus/flow/accept-priority.ts'
 import { suite } from '../../support/suite.ts'
 
 const test = suite('the priority of accepting connections at a busy replica')
@@ -7,12 +7,11 @@ const test = suite('the priority of accepting connections at a busy replica')
 /** The iterations of 1 ms by which a turn waits after one of this length, if each accepts a waiting connection. */
 function iterations(turnMs: number, waiting: number): number {
   let [nowMs, accepted] = [turnMs, 0]
-  const priority = new AcceptPriority({ now: () => nowMs, accepted: () => accepted })
-  priority.turned(0)
+  const priority = new AcceptPriority({ now: () => nowMs, accepted: () => accepted }, BEFORE_TURNS)
+  priority.worked(0)
   for (let count = 0; ; count++, nowMs++) {
     if (accepted < waiting) accepted++
-    priority.update()
-    if (!priority.isWaiting) return count
+    if (!priority.update()) return count
   }
 }
 

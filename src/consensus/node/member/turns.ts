@@ -4,7 +4,7 @@ import { CommandKind } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Budget, LongCommandListener } from '../../execution/batch-execution.ts'
 import type { Executor } from '../../execution/executor.ts'
-import { AcceptPriority } from '../../flow/accept-priority.ts'
+import { AcceptPriority, BEFORE_TURNS } from '../../flow/accept-priority.ts'
 import { Backpressure } from '../../flow/backpressure.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import type { Checkpointer } from '../checkpoints/checkpointer.ts'
@@ -95,7 +95,7 @@ export class Turns {
     this.#clock = clock
     this.#longCommands = member.longCommands
     this.#parts = parts
-    this.#accepts = new AcceptPriority(clock)
+    this.#accepts = new AcceptPriority(clock, BEFORE_TURNS)
     this.pace = new Pace({
       clock,
       core,
@@ -172,8 +172,7 @@ export class Turns {
   }
 
   readonly #armedTurn = (): void => {
-    this.#accepts.update()
-    if (this.#accepts.isWaiting) return this.#clock.soon(this.#armedTurn)
+    if (this.#accepts.update()) return this.#clock.soon(this.#armedTurn)
     this.#armed = false
     this.turn()
   }
@@ -206,7 +205,7 @@ export class Turns {
     }
     this.#turning = false
     this.#spentMs = this.#budget.spent ? this.#clock.now() : null
-    this.#accepts.turned(nowMs)
+    this.#accepts.worked(nowMs)
   }
 
   /** Leaves the turn after a long read to execution. A series of such reads would otherwise make the member lag. */

@@ -47,10 +47,10 @@ export const SCHEDULER: readonly Mutant[] = [
   ordinary('age has no cap', 'MAX_AGE_MS = 1000', 'MAX_AGE_MS = 1e9', 'fair-queue.ts'),
   ordinary('the window follows the queues', 'idleMs / IDLE_FRACTION', 'flightMs', 'sync-time.ts'),
   mutant('a slow reply is followed by no rest', 'tookMs < LONG_MS', 'true', 'rests.ts'),
-  mutant('slices do not give way to new connections', 'return this.#owedMs > 0', 'return false', 'accept-priority.ts'),
+  mutant('slices do not give way to new connections', '#accepts.update() && mayWait', '#accepts.update() && false'),
   mutant(
     'the time after a response is not owed to new connections',
-    '    this.#acceptDebt.incur()\n    if (this.waiting',
+    '    this.#accepts.worked()\n    if (this.waiting',
     '    if (this.waiting',
   ),
   mutant('the memory of waiting connections holds up replies', ' || account.flow.isWaiting', '', 'memory-budget.ts'),
