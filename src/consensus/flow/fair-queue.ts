@@ -69,7 +69,7 @@ export class FairQueue {
   #growthLeadWork = 0
   #isOverdueNext = false
 
-  /** Call this when a connection begins to compete. Without debt, it goes before those that are just due. */
+  /** Call this when a connection begins to compete. Idle time earns no credit, except that it wins a tie in debt. */
   enter(contender: Contender): void {
     contender.finish = Math.max(contender.finish, this.#now - 1)
   }

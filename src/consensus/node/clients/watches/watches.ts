@@ -63,8 +63,8 @@ const BROADCAST_MS = 10_000
 export const WATCHED: Uint8Array = Uint8Array.of(0x57)
 
 /**
- * A starting replica retains changes for this long, until a broadcast says that a client is watching. A few may be
- * lost.
+ * A starting replica retains changes for this long, in case a peer broadcasts that a client is watching. It spans
+ * several broadcasts, because some may be lost.
  */
 const START_MS = 3 * BROADCAST_MS
 

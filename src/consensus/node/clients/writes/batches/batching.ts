@@ -126,8 +126,8 @@ export class BatchBuilder {
 }
 
 /**
- * Where a group ends in its batch: in bytes of commands, and in footprint words of written and of read-only keys.
- * `work` is the cumulative work up to there.
+ * Where a group ends in its batch: in the bytes of the commands, and in the footprint's lists of written and of
+ * read-only keys, which have two words per key. `work` is the cumulative work up to there.
  */
 export interface GroupEnd {
   readonly bytes: number

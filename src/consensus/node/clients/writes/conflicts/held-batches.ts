@@ -91,7 +91,7 @@ export class HeldBatches {
   }
 
   /**
-   * Splits a new batch by route.
+   * Splits a new batch into the groups that are free, those that are held here, and those that are forwarded.
    *
    * @param blocked its keys that wait for instances of other replicas, as the lower 32 bits of their hashes
    */
