@@ -170,6 +170,11 @@ export class FollowerState {
     this.#options.wanted.add(maxAgeMs, this.#options.clock.now())
   }
 
+  /** See `Freshness.hurry`. A follower can only ask its source for a bound. */
+  hurry(): void {
+    this.want(0)
+  }
+
   get position(): Position {
     return { epoch: this.info.epoch, executed: this.executed.runs }
   }

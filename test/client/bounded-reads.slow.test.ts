@@ -305,7 +305,7 @@ test('the age of a watch covers only what was consumed, and no part of a listing
   withSites(async ({ sites: [site], sleep }) => {
     const db = await site.library()
     for (const key of ['k1', 'k2', 'k3']) await db.put(key, 'v'.repeat(200_000))
-    const watch = db.watch('k', { present: true, ...BOUND })
+    const watch = db.watch('k', { present: true, consistency: 'stale', ...BOUND })
     const batches = watch.batches()
     const next = async () => (await batches.next()).value?.changes.map(({ key, type }) => key || type)
     assert.equal([await next(), await next(), watch.ageMs], [['k1', 'k2'], ['k3', 'current'], Number.POSITIVE_INFINITY])

@@ -19,13 +19,13 @@ type Source = Pick<Client, 'watch' | 'put' | 'get'>
 /** An idle watch gets an empty batch every 5 s, so this many end the wait for a change that was missed. */
 const MAX_BATCHES = 25
 
-/** Returns the events up to the batch that has the value `end`. */
-async function eventsOf(watch: Watch): Promise<string[]> {
+/** Returns the events up to the batch that completes the value `end`, and the event `last`. */
+async function eventsOf(watch: Watch, last = 'end'): Promise<string[]> {
   const events: string[] = []
   let batches = 0
   for await (const { changes } of watch.batches()) {
     events.push(...changes.map(({ type, value }) => (type === 'put' ? String(value) : type)))
-    if (events.includes('end') || ++batches === MAX_BATCHES) break
+    if ((events.includes('end') && events.includes(last)) || ++batches === MAX_BATCHES) break
   }
   return events
 }
@@ -80,7 +80,7 @@ test('it covers the writes of the same turn, whose order stays, and with `presen
     const [watch, present] = [source.watch('k'), source.watch('k', { present: true })]
     await Promise.all(['1', '2', '3'].map((value) => source.put('k', value)))
     await source.put('k', 'end')
-    const [events, listed] = [await eventsOf(watch), await eventsOf(present)]
+    const [events, listed] = [await eventsOf(watch), await eventsOf(present, 'current')]
     assert.equal(name === 'replica' ? events.sort() : events, ['1', '2', '3', 'end'], name)
     assert.equal(listed.sort(), ['1', '2', '3', 'current', 'end', 'end'], name)
   }))
@@ -121,7 +121,7 @@ test('a write that cannot wait longer succeeds, and the watch begins with `compa
     await source.put('k', 'end')
     assert.ok(cluster.now - waitedMs < 100, `${name}: later writes do not wait again`)
     accept()
-    for (const watch of watches) assert.equal(await eventsOf(watch), ['compacted', 'end', 'current'], name)
+    for (const watch of watches) assert.equal(await eventsOf(watch, 'current'), ['compacted', 'end', 'current'], name)
   }))
 
 test('a token from before that `compacted` was consumed resumes with it, however often', () =>
@@ -131,9 +131,9 @@ test('a token from before that `compacted` was consumed resumes with it, however
     await source.put('k', 'end')
     accept()
     await watch.ready
-    const resumed = source.watch('k', { token: source.watch('k', { token: watch.token }).token })
-    assert.equal(await eventsOf(resumed), ['compacted', 'end', 'current'], name)
-    assert.equal(await eventsOf(source.watch('k', { token: resumed.token })), ['end', 'current'], name)
+    const resumed = source.watch('k', { token: source.watch('k', { token: watch.token }).token, consistency: 'stale' })
+    assert.equal(await eventsOf(resumed, 'current'), ['compacted', 'end', 'current'], name)
+    assert.equal(await eventsOf(source.watch('k', { token: resumed.token }), 'current'), ['end', 'current'], name)
   }))
 
 test('a start that takes long is no reason for `compacted`, unless a write has passed it', () =>

@@ -102,6 +102,7 @@ test('an id among the longest keys fits into a header, and into the query', asyn
     [`&token=${token}`, ''],
   ] as const) {
     const events = await Events.open(0, `?prefix=long/${query}`, lastId)
+    await until(() => events.seen.length >= 2, 'the end of the keys')
     assert.equal(events.seen, [{ put: keys[1], value: '' }, { current: true }])
     events.close()
   }
@@ -164,12 +165,13 @@ test('an event without its value says so, and has the type of the key', async ()
   ]
   await until(() => events.seen.length === 3, 'three changes')
   const listed = await Events.open(0, '?prefix=types/&present=true')
+  await until(() => listed.seen.length >= 4, 'the end of the keys')
   for (const one of [events, listed]) one.close()
   assert.equal([events.seen, listed.seen], [expected, [...expected, { current: true }]])
 })
 
 test('an invalid watch request gets an HTTP error', async () => {
-  for (const query of ['?token=x', '?present=yes', '?prefix=a&prefix=b', '?consistency=stale']) {
+  for (const query of ['?token=x', '?present=yes', '?prefix=a&prefix=b', '?consistency=min']) {
     const response = await ask(url(), 'GET', `/watch${query}`)
     assert.equal([response.status, codeOf(response)], [400, 'malformed'], query)
   }
@@ -198,6 +200,7 @@ test('a browser with a token from before a restore gets all keys', async () => {
   replicas = restored
   const later = await Events.open(0, '', events.lastId)
   replicas = before
+  await until(() => later.seen.length >= 3, 'the end of the keys')
   assert.equal(later.seen, [{ compacted: true }, { put: 'a', value: '1' }, { current: true }])
   events.close()
   later.close()

@@ -86,7 +86,7 @@ export class FollowerRun {
     const watch = new Watch(
       KEY,
       { present: true },
-      { clock: process, poll: (group, isOpen) => ask(group, () => isOpen() && !this.#isClosed) },
+      { clock: process, poll: (group, isOpen, ...rest) => ask(group, () => isOpen() && !this.#isClosed, ...rest) },
     )
     for await (const change of watch) {
       if (change.type === 'compacted') {

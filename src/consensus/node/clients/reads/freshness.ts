@@ -70,6 +70,7 @@ export class Freshness implements TurnPart {
   readonly #running = new Set<ReadOfAll>()
   readonly #wanted = new WantedAge()
   #asked = false
+  #isHurried = false
 
   constructor(options: FreshnessOptions) {
     this.#options = options
@@ -104,9 +105,16 @@ export class Freshness implements TurnPart {
     this.#options.arm()
   }
 
+  /** Makes one check begin as soon as any bound could. */
+  hurry(): void {
+    this.#isHurried = true
+    this.#plan(this.#options.clock.now())
+    this.#options.arm()
+  }
+
   /** Sets the time of the next check. Returns whether reads have a staleness bound. */
   #plan(nowMs: number): boolean {
-    const maxAgeMs = this.#wanted.at(nowMs)
+    const maxAgeMs = this.#isHurried ? 0 : this.#wanted.at(nowMs)
     const isWanted = maxAgeMs < Number.POSITIVE_INFINITY
     const neededMs = isWanted ? (maxAgeMs - withMargin(this.#tookMs)) / CHECKS_PER_SLACK : IDLE_MS
     const intervalMs = Math.min(Math.max(neededMs, MIN_INTERVAL_MS), this.#asked ? ASKED_MS : IDLE_MS)
@@ -130,6 +138,7 @@ export class Freshness implements TurnPart {
     })
     this.#begunMs = nowMs
     this.#asked = false
+    this.#isHurried = false
     this.#running.add(check)
     this.#plan(nowMs)
     core.read([check])

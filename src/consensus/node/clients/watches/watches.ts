@@ -9,7 +9,7 @@ import type { Executor } from '../../../execution/executor.ts'
 import type { ChangeGap, ChangeListener, Watchable } from '../../../execution/machine.ts'
 import { ResultWriter, Status } from '../../../execution/results.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
-import { ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT, putType } from '../../../execution/watch.ts'
+import { CHECK_AGE_MS, ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT, putType } from '../../../execution/watch.ts'
 import type { Room } from '../../../flow/memory-budget.ts'
 import type { GroupResponse, Respond } from '../../base/requests.ts'
 import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
@@ -77,6 +77,7 @@ export interface WatchRequest {
   readonly prefix: Uint8Array
   readonly token: string
   readonly respond: Respond
+  readonly arrivedMs: number
   /** The time from which {@link PROGRESS_MS} counts. */
   sinceMs: number
   /** The staleness bound: the client wants responses so often that its view is never older than this. */
@@ -90,7 +91,7 @@ export interface WatchRequest {
 export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm' | 'memoryBudget'> {
   readonly core: Pick<CoreStatus, 'executed'>
   readonly executor: Pick<Executor, 'unfinished'>
-  readonly freshness: Pick<Freshness, 'ageMs' | 'want'>
+  readonly freshness: Pick<Freshness, 'ageMs' | 'freshMs' | 'want' | 'hurry'>
   readonly random: () => number
   readonly epoch: number
   readonly clusterId: () => string
@@ -127,6 +128,8 @@ export class Watches implements TurnPart {
   readonly #awake = new Set<WatchRequest>()
   /** The requests that had seen exactly what had executed here, and that no change has matched since. */
   readonly #asleep = new PrefixIndex<WatchRequest>()
+  /** The requests with the bound {@link CHECK_AGE_MS} whose check has not ended, oldest first. */
+  readonly #checking = new Set<WatchRequest>()
   /** The instances that have executed here, cached for one log position. */
   #now: { readonly position: number; readonly executed: Executed } | null = null
   /** The log position up to which all waiting requests have been checked. */
@@ -172,8 +175,7 @@ export class Watches implements TurnPart {
     this.keep()
     const nowMs = clock.now()
     this.#lastAskedMs = nowMs
-    const waiting = { prefix, token, respond, sinceMs: nowMs, maxAgeMs, cursor: null, lacksRoom: false }
-    this.#add(waiting)
+    this.#add({ prefix, token, respond, arrivedMs: nowMs, sinceMs: nowMs, maxAgeMs, cursor: null, lacksRoom: false })
     this.dueMs = nowMs
     arm()
   }
@@ -184,13 +186,26 @@ export class Watches implements TurnPart {
     const { maxAgeMs } = waiting
     if (maxAgeMs === undefined) return
     const { freshness, clock } = this.#options
+    if (maxAgeMs === CHECK_AGE_MS) {
+      this.#checking.add(waiting)
+      return freshness.hurry()
+    }
     freshness.want((1 - 2 * WAIT_SHARE) * maxAgeMs)
-    clock.after(Math.min(Math.max(WAIT_SHARE * maxAgeMs, MIN_WAIT_MS), MAX_WAIT_MS), () => {
-      if (!this.#waiting.has(waiting)) return
-      waiting.sinceMs -= PROGRESS_MS
-      this.#wake(waiting)
-      this.#reschedule()
-    })
+    clock.after(Math.min(Math.max(WAIT_SHARE * maxAgeMs, MIN_WAIT_MS), MAX_WAIT_MS), () => this.#endWait(waiting))
+  }
+
+  /** Makes a request get its response even without changes. */
+  #endWait(waiting: WatchRequest): void {
+    this.#checking.delete(waiting)
+    if (!this.#waiting.has(waiting)) return
+    waiting.sinceMs -= PROGRESS_MS
+    this.#wake(waiting)
+    this.#reschedule()
+  }
+
+  /** Whether the state has every write that was acknowledged before the request arrived. */
+  #isFreshFor({ arrivedMs }: WatchRequest): boolean {
+    return (this.#options.freshness.freshMs ?? Number.NEGATIVE_INFINITY) >= arrivedMs
   }
 
   /**
@@ -263,6 +278,10 @@ export class Watches implements TurnPart {
       this.#broadcastMs = nowMs
       this.#options.broadcast()
     }
+    for (const waiting of this.#checking) {
+      if (!this.#isFreshFor(waiting)) break
+      this.#endWait(waiting)
+    }
     if (log.end === this.#checkedAt && nowMs < this.dueMs) return
     const { clock } = this.#options
     const endMs = clock.now() + SLICE_MS
@@ -282,6 +301,7 @@ export class Watches implements TurnPart {
       this.#awake.delete(waiting)
       if (response !== null) {
         this.#waiting.delete(waiting)
+        this.#checking.delete(waiting)
         waiting.respond(response)
       } else if (this.#canSleep(waiting, log)) this.#asleep.add(waiting)
       else this.#awake.add(waiting)
@@ -342,6 +362,7 @@ export class Watches implements TurnPart {
     const waiting = [...this.#waiting]
     this.#waiting.clear()
     this.#awake.clear()
+    this.#checking.clear()
     this.#releaseRoom()
     this.dueMs = Number.POSITIVE_INFINITY
     return waiting
@@ -457,7 +478,7 @@ export class Watches implements TurnPart {
       waiting.cursor = cursor
       return null
     }
-    return this.#response(waiting.cursor, log)
+    return this.#response(waiting, waiting.cursor, log)
   }
 
   /** Reads the log from a cursor, and returns the new cursor. At the end of the log, that is in the current epoch. */
@@ -530,7 +551,7 @@ export class Watches implements TurnPart {
     out.bytes(value)
   }
 
-  #response(cursor: Cursor, log: ChangeLog): GroupResponse {
+  #response(request: WatchRequest, cursor: Cursor, log: ChangeLog): GroupResponse {
     const token = encodeWatchToken({ epoch: cursor.span.epoch, clusterId: this.#options.clusterId() }, cursor)
     const results = this.#results
     results.beginGroup()
@@ -541,7 +562,9 @@ export class Watches implements TurnPart {
     results.end(Status.applied)
     results.endGroup()
     const isComplete = cursor.position === log.end && cursor.after === null
-    return { outcome: 'done', results: results.take(), ageMs: isComplete ? this.#options.freshness.ageMs : null }
+    // The client counts the age from when it sent the request.
+    const ageMs = this.#isFreshFor(request) ? 0 : this.#options.freshness.ageMs
+    return { outcome: 'done', results: results.take(), ageMs: isComplete ? ageMs : null }
   }
 }
 

@@ -34,7 +34,7 @@ class Peer {
     }
     this.watches = new Watches({
       core: this,
-      freshness: { ageMs: null, want() {} },
+      freshness: { ageMs: null, freshMs: null, want() {}, hurry() {} },
       executor: { unfinished: null },
       machine: this.#store,
       clock: { ...realClock, now },

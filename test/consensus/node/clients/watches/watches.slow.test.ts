@@ -84,7 +84,7 @@ class Peer {
     this.#newWatches = () =>
       new Watches({
         core: { executed: this.executed },
-        freshness: { ageMs: null, want() {} },
+        freshness: { ageMs: null, freshMs: null, want() {}, hurry() {} },
         executor: {
           get unfinished() {
             return peer.#unfinished === null ? null : { row: 0, slot: 1 }
