@@ -16,6 +16,8 @@ export {
   type Lease,
   type LocalCallOptions,
   type LockOptions,
+  type Mirror,
+  type MirrorOptions,
   type Timer,
 } from './client/index.ts'
 export * from './consensus/index.ts'

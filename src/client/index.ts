@@ -27,6 +27,7 @@ export type { Ephemeral, EphemeralOptions } from './leases/ephemeral.ts'
 export type { ElectOptions, Leader, Leadership, Lease, LockOptions } from './leases/leases.ts'
 export type { RateLimit, RateLimitResult } from './rate-limit.ts'
 export type { Feed, FeedEntry } from './watches/feed.ts'
+export type { Mirror, MirrorOptions } from './watches/mirror.ts'
 
 /**
  * Connects to a cluster, from Node or a browser. `urls` are one or more replicas, as `ws://HOST:PORT` (or http, wss,

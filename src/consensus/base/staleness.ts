@@ -39,6 +39,11 @@ export function countingSuspensions(clock: Pick<Clock, 'now' | 'wall'>): () => n
   }
 }
 
+/** Returns a function for the age in ms of something that was `ageMs` old when the clock `now` read `atMs`. */
+export function aging(now: () => number, atMs: number, ageMs = 0): () => number {
+  return () => withMargin(now() - atMs) + ageMs
+}
+
 /** The smallest bound that recent reads have had. All times are in ms. */
 export class WantedAge {
   #maxAgeMs = Number.POSITIVE_INFINITY

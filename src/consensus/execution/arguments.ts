@@ -1,5 +1,6 @@
 import { isBytes } from '../../core/base/bytes.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { type Abortable, including, type Signals } from '../base/abort.ts'
 
 // Argument checks for callers in plain JavaScript, which have no type checks.
 
@@ -27,6 +28,13 @@ export function assertNames(
   if (other !== undefined) {
     throw new EpaxosError(code, `${what} accepts only the properties ${names.join(', ')}; got ${other}`)
   }
+}
+
+/** Adds the signal of options that may have nothing else. Throws a `CommandError` with code `bad_command`. */
+export function onlySignal(what: string, options: Abortable | undefined, signals: Signals): Signals {
+  if (options === undefined) return signals
+  built(() => assertNames(what, options, ['signal']))
+  return options.signal === undefined ? signals : including(signals, options.signal)
 }
 
 /** Runs a command builder, and rethrows its `EpaxosError` as a `CommandError` with the outcome `refused`. */

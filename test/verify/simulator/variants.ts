@@ -217,7 +217,9 @@ export function withApplications(options: Options): Options {
   const followers = stream(options.seed, 'followers').chance(0.4) ? (['followers'] as const) : []
   const waiters = stream(options.seed, 'waiters').chance(0.2) ? (['waiters'] as const) : []
   const bounded = stream(options.seed, 'bounded reads').chance(0.5) ? (['bounded'] as const) : []
-  const applications = { ...drawn, scenarios: [...drawn.scenarios, ...atomic, ...followers, ...waiters, ...bounded] }
+  const mirrors = stream(options.seed, 'mirrors').chance(0.3) ? (['mirrors'] as const) : []
+  const scenarios = [...drawn.scenarios, ...atomic, ...mirrors, ...followers, ...waiters, ...bounded]
+  const applications = { ...drawn, scenarios }
   return mostlyAvailable({ ...options, strings: few, applications }, random)
 }
 

@@ -13,6 +13,7 @@ import { drawOptions, type Options, withRelay } from '../../simulator/options.ts
 import {
   ATOMIC_READS,
   BOUNDED_READS,
+  MIRRORS,
   publishing,
   running,
   TIMERS,
@@ -63,6 +64,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   reads: withLostCommits,
   atomic: ({ seed }) => ({ ...ATOMIC_READS.options, seed }),
   bounded: ({ seed }) => ({ ...BOUNDED_READS.options, seed }),
+  mirrors: ({ seed }) => ({ ...MIRRORS.options, seed }),
   timers: ({ seed }) => ({ ...TIMERS.options, seed }),
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),

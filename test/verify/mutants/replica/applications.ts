@@ -99,6 +99,11 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: 'this.#isWithin(MAX_LOCAL_AGE_MS)',
     to: 'true',
   }),
+  mutant('mirror: a replica claims to have every earlier write', 'mirrors', {
+    file: 'consensus/node/clients/watches/watches.ts',
+    from: 'this.#isFreshFor(request) ? 0 : this.#options.freshness.ageMs',
+    to: '0',
+  }),
   mutant('bounded read: the age has no margin for a slow clock', 'bounded', {
     file: 'consensus/base/staleness.ts',
     from: 'const DRIFT = 0.101',

@@ -12,6 +12,7 @@ import { Leases } from './leases.ts'
 import { LibraryClient } from './library-client.ts'
 import { LocalReads } from './local-reads.ts'
 import { Messages } from './messages.ts'
+import { Mirrors } from './mirrors.ts'
 import { Queues } from './queues.ts'
 import { ReadOrder } from './read-order.ts'
 import { Failure, RedisClient, type RedisCommand, type Reply } from './redis-client.ts'
@@ -38,6 +39,7 @@ export type ScenarioName =
   | 'timers'
   | 'followers'
   | 'bounded'
+  | 'mirrors'
 
 export interface ApplicationOptions {
   /** The number of Redis clients, and of clients of the library. */
@@ -94,6 +96,11 @@ export class Applications {
       timers: new Timers(world),
       followers,
       bounded: new BoundedReads(world, () => followers.readers),
+      mirrors: new Mirrors(
+        world,
+        () => followers.readers,
+        (name) => this.#newHost(name),
+      ),
     }
     this.#scenarios = [...new Set(options.scenarios)].map((name) => all[name])
     // Both the servers and the library continue in microtasks.
@@ -160,9 +167,14 @@ export class Applications {
     countResponses(this.#world, run)
   }
 
-  #run(name: string, application: (host: Host) => Promise<void>): void {
+  #newHost(name: string): Host {
     const host = new Host(this.#world, name, this.#servers)
     this.#hosts.push(host)
+    return host
+  }
+
+  #run(name: string, application: (host: Host) => Promise<void>): void {
+    const host = this.#newHost(name)
     this.#running++
     application(host)
       .catch((error) => this.#world.fail(error))

@@ -64,7 +64,7 @@ export class BoundedReads implements Scenario {
     if (written instanceof CommandError) return
     this.#acknowledged(written)
     await db.settle(maxAgeMs)
-    await host.sleep(this.#excessMs(maxAgeMs))
+    await host.sleep(excessMs(this.#world, maxAgeMs))
     this.#world.counters.add('writes that have settled')
     this.#readEverywhere(maxAgeMs, written)
   }
@@ -75,20 +75,8 @@ export class BoundedReads implements Scenario {
 
   /** The least value that a read may return which begins now. */
   #oldest(maxAgeMs: number): number {
-    const freshMs = this.#world.time.now - maxAgeMs - this.#excessMs(maxAgeMs)
+    const freshMs = this.#world.time.now - maxAgeMs - excessMs(this.#world, maxAgeMs)
     return this.#history.findLast(({ atMs }) => atMs < freshMs)?.value ?? 0
-  }
-
-  /**
-   * The check permits this much more than the bound in two kinds of run, for which nothing is promised: a clock is more
-   * than 10 % slow, or a wall clock is set back, which can hide a suspension. In all others, it is 0.
-   */
-  #excessMs(maxAgeMs: number): number {
-    const { clockRates, faults } = this.#world.options
-    const slew = Math.max(0, ...faults.map((fault) => (fault.kind === 'slew' ? Math.abs(fault.rate) : 0)))
-    const hides = faults.some(({ kind }) => kind === 'wrongClock')
-    const hiddenMs = faults.reduce((sum, fault) => sum + (hides && fault.kind === 'sleep' ? fault.forMs : 0), 0)
-    return maxAgeMs * Math.max(SLOWEST_RATE / (Math.min(...clockRates) - slew) - 1, 0) + hiddenMs
   }
 
   /** Reads without waiting, so that a replica that is cut off or paused gets as many reads as the others. */
@@ -115,6 +103,18 @@ export class BoundedReads implements Scenario {
       })
     }
   }
+}
+
+/**
+ * The check permits this much more than the bound in two kinds of run, for which nothing is promised: a clock is more
+ * than 10 % slow, or a wall clock is set back, which can hide a suspension. In all others, it is 0.
+ */
+export function excessMs(world: World, maxAgeMs: number): number {
+  const { clockRates, faults } = world.options
+  const slew = Math.max(0, ...faults.map((fault) => (fault.kind === 'slew' ? Math.abs(fault.rate) : 0)))
+  const hides = faults.some(({ kind }) => kind === 'wrongClock')
+  const hiddenMs = faults.reduce((sum, fault) => sum + (hides && fault.kind === 'sleep' ? fault.forMs : 0), 0)
+  return maxAgeMs * Math.max(SLOWEST_RATE / (Math.min(...clockRates) - slew) - 1, 0) + hiddenMs
 }
 
 function judge({ name, world }: Pick<Host, 'name' | 'world'>, value: number, oldest: number, maxAgeMs: number): void {

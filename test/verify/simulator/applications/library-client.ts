@@ -31,8 +31,8 @@ export class LibraryClient {
     this.hasSession = hasSession
   }
 
-  /** Resolves with null if no member accepts the client now. */
-  static async connect(host: Host, session: boolean): Promise<LibraryClient | null> {
+  /** Resolves with null if no member accepts the client now. With `only`, the client uses no other URL. */
+  static async connect(host: Host, session: boolean, only?: string): Promise<LibraryClient | null> {
     const { world, random, process } = host
     const client = new LibraryClient(host, session)
     const platform: Platform = {
@@ -43,7 +43,8 @@ export class LibraryClient {
     const urls = world.members.map(({ address }) => urlOf(address))
     urls.push(...urls.splice(0, random.below(urls.length)))
     try {
-      client.db = await connectOn(platform, urls, {
+      client.db = await connectOn(platform, only ?? urls, {
+        learn: only === undefined,
         session,
         requestTimeoutMs: Math.ceil(4 * world.options.requestTimeoutMs),
       })

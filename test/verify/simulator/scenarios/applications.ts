@@ -73,6 +73,25 @@ const BOUNDED_INSTALL: Scenario = {
   reaches: ['states released', 'checkpoints installed', 'reads with a bound at a member: local'],
 }
 
+export const MIRRORS: Scenario = {
+  name: 'every site has a mirror, while a member that was cut off loads a checkpoint, and another is killed',
+  options: running(
+    { scenarios: ['mirrors', 'followers'], redis: 0, library: 4, thinkMs: 30, delayMs: 0.1 },
+    {
+      durationMs: 5000,
+      loadMs: 200,
+      checkpoints: { minBytes: 100, sliceBytes: 1 << 20, bytesPerMs: 1000, longFactor: 0 },
+      faults: [isolate(1200, 2, 1500), { atMs: 3800, kind: 'crash', replica: 0, forMs: 300 }],
+    },
+  ),
+  reaches: [
+    'checkpoints installed',
+    'mirrors at a member that are behind',
+    'mirrors at a member that are up to date',
+    'mirrors at a follower that are up to date',
+  ],
+}
+
 export const WATCH_AND_LEARNER: Scenario = {
   name: 'transactions contend while a learner joins',
   options: running(
@@ -211,6 +230,7 @@ export const APPLICATIONS: readonly Scenario[] = [
   },
   BOUNDED_READS,
   BOUNDED_INSTALL,
+  MIRRORS,
   WATCH_AND_LEARNER,
   {
     name: 'applications lack the agreed time, because one replica is cut off and another has a wrong clock',
