@@ -4,7 +4,7 @@
  * latency under sustained conflicts.
  */
 import { cloudTable } from '../../src/cli/tools/plan.ts'
-import { WINDOW } from '../../src/consensus/node/member/member-options.ts'
+import { WINDOW } from '../../src/consensus/node/clients/writes/batches/pacer.ts'
 import { type LatencySummary, planOf, type SitePlan } from '../../src/tools/planner/plan.ts'
 import { positionsOf } from '../../src/tools/planner/regions.ts'
 import { type Run, runPart } from '../harness/part.ts'

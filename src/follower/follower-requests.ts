@@ -15,6 +15,7 @@ import {
 } from '../consensus/node/base/requests.ts'
 import type { PartOptions } from '../consensus/node/base/turn-part.ts'
 import { turnBudget } from '../consensus/node/checkpoints/slices.ts'
+import type { ReadRoutesParts } from '../consensus/node/clients/read-routes.ts'
 import { ReadRoutes, startsWithQuery } from '../consensus/node/clients/read-routes.ts'
 import type { OwnedRead } from '../consensus/node/clients/reads/read-groups.ts'
 import { RequestEntry } from '../consensus/node/clients/request-entry.ts'
@@ -27,13 +28,17 @@ import type { Relay } from './relay.ts'
 import type { Replicator } from './replicator.ts'
 import type { FollowerState } from './state.ts'
 
-type Shared = 'machine' | 'maxAllowances' | 'memoryBudget' | 'requestTimeoutMs' | 'notReady' | 'arm'
+type Shared = 'machine' | 'maxAllowances' | 'memoryBudget' | 'requestTimeoutMs'
 
 export interface FollowerRequestsOptions extends Pick<PartOptions, Shared> {
   readonly clock: Clock
   readonly replicator: Pick<Replicator, 'state' | 'timeMs'>
   readonly relay: Relay
   readonly clusterId: () => string
+  /** Schedules a turn. */
+  readonly arm: () => void
+  /** Returns null if the follower is ready to serve clients; otherwise the reason. */
+  readonly notReady: () => NotReady | null
   /** Like `notReady`, for `stale` and `min` reads. */
   readonly notReadable: () => NotReady | null
   /** See `FollowerPort.refusal`. */
@@ -57,7 +62,7 @@ export class FollowerRequests extends RequestEntry {
 
   constructor(options: FollowerRequestsOptions) {
     super()
-    const { replicator, machine } = options
+    const { replicator, machine, arm } = options
     this.#options = options
     this.repeatsReads = machine.keyspace?.repeatsReads === true
     this.#budget = turnBudget(options)
@@ -65,15 +70,13 @@ export class FollowerRequests extends RequestEntry {
       submit: (group: Uint8Array, _: number, respond: Respond, requester = ANY_REQUESTER) =>
         this.#forward(group, 'log', respond, requester),
     }
-    this.#expiries = new Expiries({
-      ...options,
-      proposals,
-      notReady: () => NO_VOTE,
+    const voteless = { options, proposals, notReady: NO_VOTE, arm }
+    const expiries = new Expiries({
+      ...voteless,
       time: { now: () => replicator.timeMs, passed: () => replicator.timeMs ?? Number.NEGATIVE_INFINITY },
-      core: { id: 0, peers: { alive: () => false, farthestMs: 0 } },
-      members: 0,
+      core: { id: 0, quorums: { replicas: 0 }, peers: { alive: () => false, farthestMs: 0 } },
     })
-    const parts = { ...options, proposals, expiries: this.#expiries }
+    this.#expiries = expiries
     const freshness = {
       get ageMs() {
         return replicator.state?.ageMs ?? null
@@ -82,19 +85,26 @@ export class FollowerRequests extends RequestEntry {
       ask() {},
       want: (maxAgeMs: number) => this.#state.want(maxAgeMs),
     }
-    this.#routes = new ReadRoutes({
-      ...parts,
-      listings: new ListingExpiries({ ...parts, notReady: () => NO_VOTE }),
-      budget: turnBudget(options),
-      time: () => this.#expiries.stampTime(),
+    const parts: ReadRoutesParts = {
+      options,
+      proposals,
+      expiries,
+      listings: new ListingExpiries({ ...voteless, expiries }),
       freshness,
+      get notReady() {
+        return options.notReady()
+      },
       // The time comes with the stream, so it may be as old as the state.
-      lagMs: () => Math.ceil(freshness.ageMs ?? 0),
-      upTo: (token) =>
+      get timeLagMs() {
+        return Math.ceil(freshness.ageMs ?? 0)
+      },
+      arm,
+      slotsOf: (token) =>
         decodeToken(token, { ...this.#state.info, clusterId: options.clusterId() }, this.#state.info.rows),
       readUpTo: (read, slots) => this.#waiting.push({ read, epoch: this.#state.info.epoch, slots }),
       forward: this.#forward.bind(this),
-    })
+    }
+    this.#routes = new ReadRoutes(parts, turnBudget(options))
   }
 
   get #state(): FollowerState {

@@ -5,8 +5,9 @@ import type { Budget } from '../consensus/execution/batch-execution.ts'
 import { LearnerExecutor } from '../consensus/execution/executor.ts'
 import type { MachineGate } from '../consensus/execution/machine-gate.ts'
 import type { SessionLimits } from '../consensus/execution/sweep.ts'
+import type { PartOptions } from '../consensus/node/base/turn-part.ts'
 import { inSlices } from '../consensus/node/checkpoints/slices.ts'
-import { Watches, type WatchesOptions } from '../consensus/node/clients/watches/watches.ts'
+import { Watches } from '../consensus/node/clients/watches/watches.ts'
 import {
   ENTRY_HEADER_BYTES,
   type Entry,
@@ -22,7 +23,10 @@ import type { Vector } from '../core/engine/engine.ts'
 import { type ClusterVersion, clusterVersionText, supports } from '../core/protocol/cluster-version.ts'
 import { ExecutedSet } from '../core/protocol/executed.ts'
 
-export interface StateOptions extends Pick<WatchesOptions, 'arm' | 'memoryBudget' | 'random' | 'clusterId'> {
+export interface StateOptions extends Pick<PartOptions, 'memoryBudget' | 'random'> {
+  readonly clusterId: () => string
+  /** Schedules a turn. */
+  readonly arm: () => void
   readonly machine: MachineGate
   /** Its monotonic time includes suspensions. */
   readonly clock: Clock
@@ -86,7 +90,7 @@ export class FollowerState {
   }
 
   #begin(info: EpochInfo): void {
-    const { machine, known } = this.#options
+    const { machine, known, clusterId, arm } = this.#options
     const { epoch, rows, clusterVersion } = info
     if (!supports(known, clusterVersion)) {
       const versions = `${clusterVersionText(clusterVersion)}, and this follower only ${clusterVersionText(known)}`
@@ -97,12 +101,15 @@ export class FollowerState {
     machine.versioning?.useVersion(clusterVersion)
     machine.keyspace?.bookkeeping?.follow(epoch, this.executed)
     this.watches = new Watches({
-      ...this.#options,
+      options: this.#options,
       core: this,
       executor: this,
       freshness: this,
       epoch,
-      broadcast: () => {},
+      get clusterId() {
+        return clusterId()
+      },
+      arm,
     })
   }
 

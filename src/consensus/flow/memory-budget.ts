@@ -196,7 +196,7 @@ export class MemoryBudget {
   /** A reply of up to this size needs no reservation, and a request no admission. */
   readonly smallBytes: number
   /** Whether input that was read this many ms ago may have waited through a stall of the event loop. */
-  hasStalled = (_withinMs: number): boolean => false
+  readonly hasStalled: (withinMs: number) => boolean
   readonly #clock: LoopClock
   readonly #partBytes: number
   readonly #stalledChecks: number
@@ -227,10 +227,15 @@ export class MemoryBudget {
   #disconnections = 0
 
   /** @param queue returns the queue of writes of the current epoch */
-  constructor(options: MemoryBudgetOptions, queue: () => WriteQueue = () => NO_QUEUE) {
+  constructor(
+    options: MemoryBudgetOptions,
+    queue: () => WriteQueue = () => NO_QUEUE,
+    hasStalled = (_withinMs: number): boolean => false,
+  ) {
     const { clientBudgetBytes, clock } = options
     const { maxReplyBytes } = options.commandLimits
     this.#clock = clock
+    this.hasStalled = hasStalled
     this.scheduler = new Scheduler(clock, () => queue().pipelineRoom)
     this.uploads = new Uploads(clock, () => queue().writeRoom)
     this.#own = this.open()

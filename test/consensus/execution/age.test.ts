@@ -10,6 +10,7 @@ import { isCrowded, SESSION_LIMITS } from '../../../src/consensus/execution/swee
 import { Sweeper } from '../../../src/consensus/node/clients/session-sweeper.ts'
 import { WriteLimits } from '../../../src/consensus/node/limits/write-limits.ts'
 import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
+import { MIN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { restore } from '../../support/machines/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
@@ -186,10 +187,13 @@ class Members {
   #member(row: number, ttlMs: number): Sweeper {
     return new Sweeper({
       sessions: this.registries[row] as SessionRegistry,
-      ttlMs,
-      notReady: () => null,
+      options: {
+        identity: { members: { epoch: 0, isReadOnly: false, clusterVersion: MIN_CLUSTER_VERSION } },
+        shares: { sessionBytes: Number.POSITIVE_INFINITY },
+        sessionTtlMs: ttlMs,
+      },
+      notReady: null,
       core: { id: row },
-      identity: { members: { epoch: 0, isReadOnly: false } },
       proposals: {
         submitAlone: (command, respond) => {
           this.proposed++

@@ -20,12 +20,12 @@ const step = (number: number, after = 0): ChainStep => ({ chain: 7, number, afte
 /** A replica that has forwarded the batches of every chain. */
 class Forwarding {
   readonly machine = new MeteredMachine()
-  readonly replica = new Replica(this.machine, 0)
+  readonly replica: Replica
   #seen: string[] = []
 
   constructor() {
     const results = new ResultWriter()
-    this.replica.executor.respondThrough({
+    this.replica = new Replica(this.machine, 0, undefined, {
       hasWaiter: () => true,
       beforeCopy: (_, position) => {
         if (position === 'next') return results

@@ -22,7 +22,13 @@ const bytes = (text: string) => new TextEncoder().encode(text)
  */
 export function* checkedBatches(random: Random, machine: KeyValueMachine, count: number): Iterable<Batch> {
   let [nowMs, stampMs] = [1_700_000_000_000, 0]
-  const builder = new BatchBuilder({ machine, time: () => stampMs, nameParts: () => undefined as never })
+  const builder = new BatchBuilder({
+    options: { machine, startNonce: new Uint8Array(16) },
+    epoch: 0,
+    core: { id: 0, slot: 0 },
+    incarnations: { clusterId: null },
+    expiries: { stampTime: () => stampMs },
+  })
   const key = () => random.pick(KEYS)
   const script = () => {
     const args = [key(), key()].map(bytes)

@@ -1,3 +1,4 @@
+import type { ForwardListener } from '../../../src/consensus/execution/batch-execution.ts'
 import { Executor } from '../../../src/consensus/execution/executor.ts'
 import type { GroupOptions } from '../../../src/consensus/execution/groups.ts'
 import { encodeExpire, encodeGroup } from '../../../src/consensus/execution/groups.ts'
@@ -86,6 +87,7 @@ export class Replica {
     machine: StateMachine = checkedKeyValueStore(),
     ownRow = 0,
     sessionLimits: SessionLimits = SESSION_LIMITS,
+    forwarder?: ForwardListener,
   ) {
     this.machine = machine
     const executed = new ExecutedSet(2)
@@ -95,6 +97,7 @@ export class Replica {
       machine,
       ownRow,
       sessionLimits,
+      forwarder,
       replyRoom: this.replyRoom,
       batchOf: (row, slot) => this.#batches.get(`${row}.${slot}`) as Batch | null,
       onExecuted: (row, slot, results) => {

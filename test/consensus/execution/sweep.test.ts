@@ -10,6 +10,7 @@ import type { SessionLimits } from '../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../src/consensus/node/clients/session-sweeper.ts'
 import { WriteLimits } from '../../../src/consensus/node/limits/write-limits.ts'
 import { FootprintBuilder } from '../../../src/core/engine/footprint.ts'
+import { MIN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
 import { KeyValueMachine } from '../../../src/store/key-value/machine.ts'
 import { partsOf, restore, snapshotOf } from '../../support/machines/sessions.ts'
 import { freshSeed, Random } from '../../support/random.ts'
@@ -195,10 +196,13 @@ test('a replica proposes one sweep at a time, when a registry is full or has gro
   const sweeper = new Sweeper({
     sessions: registry,
     limits,
-    ttlMs: 1e9,
-    notReady: () => null,
+    options: {
+      identity: { members: { epoch: 0, isReadOnly: false, clusterVersion: MIN_CLUSTER_VERSION } },
+      shares: { sessionBytes: Number.POSITIVE_INFINITY },
+      sessionTtlMs: 1e9,
+    },
+    notReady: null,
     core: { id: 0 },
-    identity: { members: { epoch: 0, isReadOnly: false } },
     proposals: {
       submitAlone: (command, respond) => {
         const reader = new GroupReader()

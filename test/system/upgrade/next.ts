@@ -60,13 +60,13 @@ export const NEXT: readonly Patch[] = [
   // Messages between replicas.
   {
     file: 'consensus/node/member/peer-frames.ts',
-    from: 'frames = sealedFrames(parts, members.epoch, FRAME_BYTES)',
-    to: 'frames = sealedFrames(parts.map((part) => turned(part, members)), members.epoch, FRAME_BYTES)',
+    from: 'frames = sealedFrames(parts, this.#members.epoch, FRAME_BYTES)',
+    to: 'frames = sealedFrames(parts.map((part) => turned(part, this.#members)), this.#members.epoch, FRAME_BYTES)',
   },
   {
     file: 'consensus/node/member/peer-frames.ts',
-    from: 'decodeFrame(frame.content, members',
-    to: 'decodeFrame(turned(frame.content, members), members',
+    from: 'decodeFrame(frame.content, this.#members',
+    to: 'decodeFrame(turned(frame.content, this.#members), this.#members',
   },
   {
     file: 'consensus/node/member/peer-frames.ts',
@@ -79,8 +79,8 @@ function areSame(`,
   },
   {
     file: 'consensus/node/member/transfers.ts',
-    from: 'encodeSealed(message, this.#options.members.epoch)',
-    to: 'sealedFrames([turned(encodeMessage(message), this.#options.members)], this.#options.members.epoch)[0]',
+    from: 'encodeSealed(message, this.#members.epoch)',
+    to: 'sealedFrames([turned(encodeMessage(message), this.#members)], this.#members.epoch)[0]',
   },
   {
     file: 'consensus/node/member/transfers.ts',

@@ -1,4 +1,5 @@
 import type { ErrorCode } from '../../../core/base/errors.ts'
+import type { Engine } from '../../../core/engine/engine.ts'
 import type { CoreHandle } from '../../../core/protocol/handle.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Executor } from '../../execution/executor.ts'
@@ -8,6 +9,7 @@ import type { MemberIdentity } from '../../transport/transport.ts'
 import type { Logger } from './logger.ts'
 import type { MaxAllowances } from './max-allowances.ts'
 import type { NotReady } from './not-ready.ts'
+import type { ClusterShares } from './shares.ts'
 
 /**
  * A component of a member, with hooks that the member calls at fixed points of a turn of the event loop. All hooks are
@@ -40,26 +42,40 @@ export interface TurnPart {
   abandon?(code: ErrorCode, message: string): void
 }
 
-/** The dependencies that all parts of a member share. */
+/** The settings and the environment of a member that many of its parts read. */
 export interface PartOptions {
-  readonly core: CoreHandle
-  readonly executor: Executor
+  readonly engine: Engine
   readonly machine: StateMachine
   readonly identity: MemberIdentity
   readonly clock: Clock
+  /** Uniform in [0, 1), used only for jitter. */
+  readonly random: () => number
   readonly logger: Logger
+  /** 16 random bytes, drawn for this start of the member. */
+  readonly startNonce: Uint8Array
   /** The time after which a request gets a response, whether or not it has completed. */
   readonly requestTimeoutMs: number
+  /** The maximum backlog for down members, in bytes; 0 for no limit, and then the backlog causes no rollover. */
+  readonly backlogLimitBytes: number
   readonly maxAllowances: MaxAllowances
   readonly memoryBudget: MemoryBudget
-  /** Returns the agreed time, the median of the members' wall clocks, in ms; null while it is unknown. */
-  readonly time: () => number | null
-  /** Null if the member is ready to serve clients; otherwise the reason. */
-  readonly notReady: () => NotReady | null
+  readonly shares: ClusterShares
+}
+
+/**
+ * What a member offers to all its parts. Each part is given the member, as an interface that lists the options and the
+ * siblings that the part uses. A constructor may use only the siblings that were created before it.
+ */
+export interface MemberParts {
+  readonly options: PartOptions
+  readonly core: CoreHandle
+  readonly executor: Executor
+  /** Null if the member is ready to serve clients; otherwise the reason. It is computed on each access. */
+  readonly notReady: NotReady | null
   /** Schedules a turn. */
-  readonly arm: () => void
+  arm(): void
   /** Stops the replica with a fatal error. */
-  readonly failed: (error: Error) => void
+  fail(error: Error): void
   /** Whether this many bytes fit on the disk, in addition to the reserve. */
-  readonly hasSpace: (bytes: number) => boolean
+  hasSpace(bytes: number): boolean
 }

@@ -1,23 +1,19 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
-import type { Executor } from '../../execution/executor.ts'
+import { EVERYTHING } from '../../../core/engine/footprint.ts'
 import type { CheckpointReader } from '../../storage/checkpoints.ts'
-
-/**
- * Proposes an empty batch that conflicts with everything. Calls back once: with null as soon as it has executed here,
- * or with the reason why it may never execute.
- */
-export type ProposeBarrier = (ended: (problem: string | null) => void) => void
+import type { Respond } from '../base/requests.ts'
+import type { MemberParts } from '../base/turn-part.ts'
 
 interface Waiter {
   resolve(reader: CheckpointReader | Promise<CheckpointReader>): void
   reject(error: EpaxosError): void
 }
 
-export interface BackupBarrierOptions {
-  readonly executor: Executor
-  readonly barrier: ProposeBarrier
-  /** Takes a checkpoint at a point after the call, and resolves when it is complete. */
-  readonly take: () => Promise<CheckpointReader>
+export interface BackupBarrierParts extends Pick<MemberParts, 'executor'> {
+  readonly proposals: {
+    /** Proposes an empty batch. Responds once: when it has executed here, or with the reason why it may never do so. */
+    submitEmpty(interferes: typeof EVERYTHING, respond: Respond): void
+  }
 }
 
 /**
@@ -32,13 +28,16 @@ export interface BackupBarrierOptions {
  * Backups that are requested meanwhile share the next barrier. Checkpoints for restarts and for peers need none.
  */
 export class BackupBarrier {
-  readonly #options: BackupBarrierOptions
+  readonly #member: BackupBarrierParts
+  readonly #take: () => Promise<CheckpointReader>
   #waiting: Waiter[] = []
   /** A barrier is in flight. No other checkpoint may start, because it would block the one after the barrier. */
   inFlight = false
 
-  constructor(options: BackupBarrierOptions) {
-    this.#options = options
+  /** @param take takes a checkpoint at the next point between two components */
+  constructor(member: BackupBarrierParts, take: () => Promise<CheckpointReader>) {
+    this.#member = member
+    this.#take = take
   }
 
   /** Whether a backup is waiting for a barrier that has not been proposed yet. */
@@ -52,16 +51,17 @@ export class BackupBarrier {
 
   /** Called when a checkpoint may start. */
   turn(): void {
-    const { executor, barrier, take } = this.#options
+    const { executor, proposals } = this.#member
     // A checkpoint whose barrier has executed must start before the next barrier is proposed.
     if (this.#waiting.length === 0 || executor.atPoint) return
     const waiting = this.#waiting.splice(0)
     this.inFlight = true
-    barrier((problem) => {
+    proposals.submitEmpty(EVERYTHING, (response) => {
       this.inFlight = false
-      if (problem !== null) return refuse(waiting, `failed to commit the backup barrier: ${problem}`)
+      if (response.outcome !== 'done')
+        return refuse(waiting, `failed to commit the backup barrier: ${response.message}`)
       executor.atPoint = true
-      for (const { resolve } of waiting) resolve(take())
+      for (const { resolve } of waiting) resolve(this.#take())
     })
   }
 

@@ -10,7 +10,7 @@ import { type MachineGate, RELEASED } from '../../execution/machine-gate.ts'
 import type { CheckpointReader, CheckpointReceiver, CheckpointStore } from '../../storage/checkpoints.ts'
 import type { MemberIdentity } from '../../transport/transport.ts'
 import type { NotReady } from '../base/not-ready.ts'
-import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
 import { CheckpointFetcher } from './checkpoint-fetcher.ts'
 import { CheckpointSender, executedBy } from './checkpoint-sender.ts'
 import type { Checkpointer } from './checkpointer.ts'
@@ -25,22 +25,25 @@ const SETTLE_MS = 100
 
 const ABANDONED = "the state was released for a peer's checkpoint that failed to load: restart the replica"
 
-export interface CatchUpOptions extends PartOptions {
-  readonly machine: MachineGate
-  readonly store: CheckpointStore
-  readonly checkpointer: Checkpointer
+interface CatchUpParts extends MemberParts {
+  readonly options: PartOptions & {
+    readonly machine: MachineGate
+    readonly listener: { asked(peer: number, ask: CheckpointAsk): void; readonly feed: { skipsAhead(): void } | null }
+    readonly followers: { reset(): void }
+  }
   readonly frames: {
     add(messages: readonly { readonly to: number; readonly message: CheckpointMessage }[]): void
     unsentBytes(row: number): number
   }
-  readonly listener: { asked(peer: number, ask: CheckpointAsk): void; readonly feed: { skipsAhead(): void } | null }
   readonly readiness: { restart(): void }
-  readonly watches: { restart(): void }
-  readonly followers: { reset(): void }
-  /** The parts that hold requests which would read the state later. */
-  readonly readers: readonly Required<Pick<TurnPart, 'abandon'>>[]
-  readonly proposer: { executedElsewhere(slots: Iterable<number>): void }
+  readonly reads: Reader
+  readonly staleReads: Reader
+  readonly watches: Reader & { restart(): void }
+  readonly proposals: { readonly proposer: { executedElsewhere(slots: Iterable<number>): void } }
 }
+
+/** A part that holds requests which would read the state later. */
+type Reader = Required<Pick<TurnPart, 'abandon'>>
 
 /**
  * Catch-up through checkpoints (protocol.md §10). Sends this replica's checkpoints to peers, and fetches and installs a
@@ -50,7 +53,9 @@ export interface CatchUpOptions extends PartOptions {
  * The local state is released before the checkpoint is loaded. That changes nothing on disk, so a restart recovers it.
  */
 export class CatchUp implements TurnPart {
-  readonly #options: CatchUpOptions
+  readonly #member: CatchUpParts
+  readonly #store: CheckpointStore
+  readonly #checkpointer: Checkpointer
   readonly #sender: CheckpointSender
   readonly #fetcher: CheckpointFetcher
   /** Chunks that peers requested are still unsent, so turns must call this part. */
@@ -62,13 +67,16 @@ export class CatchUp implements TurnPart {
   /** The time at which this replica fell behind, in ms; null if it is not behind. */
   #behindMs: number | null = null
 
-  constructor(options: CatchUpOptions) {
-    const { core, identity, store, logger, frames, checkpointer, arm } = options
+  constructor(member: CatchUpParts, store: CheckpointStore, checkpointer: Checkpointer) {
+    const { core, frames } = member
+    const { identity, logger } = member.options
     const { epoch, members } = identity.members
-    this.#options = options
+    this.#member = member
+    this.#store = store
+    this.#checkpointer = checkpointer
     const send = (to: number, message: CheckpointMessage) => {
       frames.add([{ to, message }])
-      arm()
+      this.#member.arm()
     }
     this.#sender = new CheckpointSender({
       store,
@@ -76,7 +84,7 @@ export class CatchUp implements TurnPart {
       logger,
       send,
       unsentBytes: (row) => frames.unsentBytes(row),
-      arm,
+      arm: () => member.arm(),
       wanted: (row, by) => {
         // A new checkpoint helps only if it would contain what the peer needs.
         const isUseful = contains(this.#executed, by)
@@ -89,7 +97,7 @@ export class CatchUp implements TurnPart {
       epoch,
       logger,
       send,
-      failed: options.failed,
+      failed: (error) => member.fail(error),
       senders: () => core.peersWithCheckpoint.filter((row) => core.peers.alive(row)),
       needed: (row) => {
         const lacking = core.lackingFrom(row)
@@ -101,7 +109,7 @@ export class CatchUp implements TurnPart {
         const lacking = core.peersWithCheckpoint.flatMap((row) => core.lackingFrom(row) ?? [])
         return lacking.some((instance) => contains(there, plus(this.#executed, instance)))
       },
-      hasSpace: options.hasSpace,
+      hasSpace: (bytes) => member.hasSpace(bytes),
       idOf: (row) => (members[row] as MemberInfo).id,
       install: (checkpoint) => this.#install(checkpoint),
     })
@@ -114,7 +122,7 @@ export class CatchUp implements TurnPart {
   }
 
   get dueMs(): number {
-    return this.#sender.busy || this.#options.executor.paused ? 0 : Number.POSITIVE_INFINITY
+    return this.#sender.busy || this.#member.executor.paused ? 0 : Number.POSITIVE_INFINITY
   }
 
   get metrics() {
@@ -137,11 +145,12 @@ export class CatchUp implements TurnPart {
   }
 
   #onRequest(row: number, ask: CheckpointAsk): void {
-    const { core, identity, listener } = this.#options
+    const { core } = this.#member
+    const { identity, listener } = this.#member.options
     // This replica's state differs from the majority's. A peer that installed it would count as agreeing with it.
     if (core.isOutvoted) return
     listener.asked((identity.members.members[row] as MemberInfo).id, ask)
-    this.#sender.receive(row, ask, plus(ask.executed, ask.lacking), this.#options.clock.now())
+    this.#sender.receive(row, ask, plus(ask.executed, ask.lacking), this.#member.options.clock.now())
     this.hasWork = this.#sender.busy
   }
 
@@ -157,7 +166,8 @@ export class CatchUp implements TurnPart {
   }
 
   poll(nowMs: number): void {
-    const { executor, machine, failed } = this.#options
+    const { executor } = this.#member
+    const { machine } = this.#member.options
     this.#sender.poll(nowMs)
     const isBehind = this.#isBehind
     if (isBehind) this.#setPaused(true)
@@ -166,15 +176,16 @@ export class CatchUp implements TurnPart {
     this.#fetcher.poll(nowMs, isBehind)
     if (this.#fetcher.active) return
     // After a failed load, the fetcher tries other checkpoints. If it gives up, no state is left to continue with.
-    if (machine.isReleased) failed(new EpaxosError(ErrorCode.storage, ABANDONED))
+    if (machine.isReleased) this.#member.fail(new EpaxosError(ErrorCode.storage, ABANDONED))
     else this.#setPaused(false)
   }
 
   #setPaused(isPaused: boolean): void {
-    const { executor, readiness, listener, arm } = this.#options
+    const { executor, readiness } = this.#member
+    const { listener } = this.#member.options
     if (executor.paused === isPaused) return
     executor.paused = isPaused
-    if (!isPaused) return arm()
+    if (!isPaused) return this.#member.arm()
     readiness.restart()
     listener.feed?.skipsAhead()
   }
@@ -184,7 +195,7 @@ export class CatchUp implements TurnPart {
    * checkpoint that was installed stays until this replica has written its own.
    */
   caughtUp(): void {
-    if (this.#installed === 0 && !this.#fetcher.active && !this.#overtaken) this.#options.store.discardReceived()
+    if (this.#installed === 0 && !this.#fetcher.active && !this.#overtaken) this.#store.discardReceived()
   }
 
   /** The peers are in a later epoch: stops fetching checkpoints of this one. */
@@ -198,15 +209,15 @@ export class CatchUp implements TurnPart {
   }
 
   get #isBehind(): boolean {
-    const nowMs = this.#options.clock.now()
-    if (this.#options.executor.closed || this.#overtaken) return false
-    if (this.#options.core.peersWithCheckpoint.length === 0) this.#behindMs = null
+    const nowMs = this.#member.options.clock.now()
+    if (this.#member.executor.closed || this.#overtaken) return false
+    if (this.#member.core.peersWithCheckpoint.length === 0) this.#behindMs = null
     else this.#behindMs ??= nowMs
     return this.#behindMs !== null && nowMs - this.#behindMs >= BEHIND_MS
   }
 
   get #executed(): Executed {
-    return this.#options.core.executed.runs
+    return this.#member.core.executed.runs
   }
 
   async #install(checkpoint: CheckpointReceiver): Promise<void> {
@@ -227,44 +238,47 @@ export class CatchUp implements TurnPart {
 
   /** Reads every chunk that the install needs, so that a corrupt one is found while the replica still has its state. */
   async #verify(reader: CheckpointReader): Promise<void> {
-    const { identity } = this.#options
+    const { identity } = this.#member.options
     checkHeader(reader, identity)
     await this.#inSlices(decodeCoreSnapshot(reader.chunks('core'), identity.members))
     for (const section of STATE_SECTIONS) await this.#inSlices(reader.chunks(section))
   }
 
   async #release(): Promise<void> {
-    const { machine, checkpointer, readers } = this.#options
+    const { reads, staleReads, watches } = this.#member
+    const { machine } = this.#member.options
     // A checkpoint in progress reads the state. No other one starts while the state is released.
-    checkpointer.stop()
+    this.#checkpointer.stop()
     const steps = machine.release()
-    if (machine.isReleased) for (const reader of readers) reader.abandon(ErrorCode.notReady, RELEASED)
+    if (machine.isReleased)
+      for (const reader of [reads, staleReads, watches]) reader.abandon(ErrorCode.notReady, RELEASED)
     await this.#inSlices(steps)
   }
 
   async #takeOver(reader: CheckpointReader): Promise<void> {
-    const { executor, checkpointer, failed, arm } = this.#options
+    const { executor } = this.#member
     const read = executor.beginRestore((section) => reader.chunks(section))
     await this.#inSlices(read.steps)
     // If the machine has kept its state, a checkpoint of that may have started meanwhile.
-    checkpointer.stop()
+    this.#checkpointer.stop()
     try {
       this.#replace(reader, read)
     } catch (error) {
       // The state may be partly replaced. None of that is durable, so a restart recovers the previous state.
-      failed(error as Error)
+      this.#member.fail(error as Error)
       throw new EpaxosError(ErrorCode.closed, 'the replica has failed')
     }
-    arm()
+    this.#member.arm()
   }
 
   #replace(reader: CheckpointReader, read: IncrementalRestore): void {
-    const { core, identity, proposer, watches } = this.#options
+    const { core, proposals, watches } = this.#member
+    const { identity } = this.#member.options
     const installed = core.install(decodeCoreSnapshot(reader.chunks('core'), identity.members))
     read.finish()
     watches.restart()
-    this.#options.followers.reset()
-    proposer.executedElsewhere(installed.executedElsewhere)
+    this.#member.options.followers.reset()
+    proposals.proposer.executedElsewhere(installed.executedElsewhere)
   }
 
   /**
@@ -273,19 +287,20 @@ export class CatchUp implements TurnPart {
    * state is not announced to peers, and the peer's checkpoint is kept.
    */
   async #settle(installed: CheckpointReceiver): Promise<void> {
-    const { core, checkpointer, clock, failed } = this.#options
+    const { core } = this.#member
+    const { clock } = this.#member.options
     const pause = () => new Promise<void>((resolve) => void clock.after(SETTLE_MS, resolve))
     for (;;) {
       while (core.openBatches?.delaysCheckpoints === true && !this.#stopped) await pause()
       try {
-        const reader = await checkpointer.take()
+        const reader = await this.#checkpointer.take()
         reader.close()
-        await checkpointer.cutJournal()
+        await this.#checkpointer.cutJournal()
         if (this.#stopped) return
         core.settled(reader.header)
         return await installed.discard()
       } catch (error) {
-        if (!(error instanceof EpaxosError)) return failed(error as Error)
+        if (!(error instanceof EpaxosError)) return this.#member.fail(error as Error)
         if (this.#stopped) return
         await pause()
       }
@@ -293,7 +308,7 @@ export class CatchUp implements TurnPart {
   }
 
   #inSlices(steps: Iterable<unknown>): Promise<void> {
-    return inSlices(steps, this.#options.clock, () => {
+    return inSlices(steps, this.#member.options.clock, () => {
       if (this.#stopped) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
     })
   }

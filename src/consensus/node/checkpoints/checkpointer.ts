@@ -1,23 +1,25 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
-import type { Engine } from '../../../core/engine/engine.ts'
-import type { Membership } from '../../../core/protocol/membership.ts'
 import type { CoreSnapshot } from '../../../core/protocol/snapshot.ts'
 import type { MachineGate } from '../../execution/machine-gate.ts'
+import type { SessionRegistry } from '../../execution/sessions.ts'
 import type { ExecutionSnapshot } from '../../execution/snapshot.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
 import type { CheckpointReader, CheckpointStore, CheckpointWriter } from '../../storage/checkpoints.ts'
+import type { Journal } from '../../storage/journal.ts'
 import { guarded } from '../base/guard.ts'
-import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { TurnPart } from '../base/turn-part.ts'
 import type { Incarnations } from '../identity/incarnations.ts'
-import { JournalShare, type JournalShareOptions } from '../limits/journal-share.ts'
-import { BackupBarrier, CheckpointRequests, type ProposeBarrier } from './backup-barrier.ts'
+import type { JournalShareParts } from '../limits/journal-share.ts'
+import { JournalShare } from '../limits/journal-share.ts'
+import type { BackupBarrierParts } from './backup-barrier.ts'
+import { BackupBarrier, CheckpointRequests } from './backup-barrier.ts'
 import type { EpochStart } from './epoch-start.ts'
-import type { OpenInitialState } from './initial-state.ts'
 import { JournalTrimmer } from './journal-trimmer.ts'
 import { CheckpointPacing } from './pacing.ts'
+import type { RestoreOptions } from './restore.ts'
 import { restoreCheckpoint } from './restore.ts'
 import type { CheckpointLimits } from './write-checkpoint.ts'
-import { headerOf, type Piece, slicesOf } from './write-checkpoint.ts'
+import { CHECKPOINT_LIMITS, headerOf, type Piece, slicesOf } from './write-checkpoint.ts'
 
 /**
  * A checkpoint is also due after this much execution time, which a restart would have to repeat. For a large state the
@@ -42,22 +44,18 @@ const RETRY_MS = 10_000
 /** The interval between warnings about a checkpoint that does not fit on the disk. It starts as soon as it fits. */
 const NO_SPACE_REPORT_MS = 60_000
 
-export interface CheckpointerOptions extends PartOptions, JournalShareOptions {
-  readonly machine: MachineGate
-  readonly makeEngine: (members: Membership) => Promise<Engine>
+interface CheckpointerParts extends JournalShareParts, BackupBarrierParts {
+  readonly options: JournalShareParts['options'] &
+    Pick<RestoreOptions, 'makeEngine' | 'openInitialState'> & {
+      readonly machine: MachineGate
+      readonly epochStart: EpochStart | null
+      readonly checkpointLimits?: CheckpointLimits
+      /** Set if the machine and these sessions already have the state of the newest checkpoint. */
+      readonly sessions: SessionRegistry | null
+    }
   readonly incarnations: Incarnations
-  readonly epochStart: EpochStart | null
   /** Counts the bytes appended to the journal since the start. */
-  readonly journalWriter: { readonly bytes: number }
-  readonly store: CheckpointStore
-  readonly limits: CheckpointLimits
-  readonly random: () => number
-  /**
-   * Whether the machine and the sessions already have the state of the newest checkpoint, as after a change of epoch.
-   */
-  readonly hasState: boolean
-  readonly openInitialState?: OpenInitialState | undefined
-  readonly barrier: ProposeBarrier
+  readonly journal: { readonly bytes: number }
 }
 
 /** The counters of this replica at the time a checkpoint started. */
@@ -90,7 +88,10 @@ interface CheckpointInProgress {
  */
 export class Checkpointer implements TurnPart {
   readonly share: JournalShare
-  readonly #options: CheckpointerOptions
+  readonly #member: CheckpointerParts
+  readonly #store: CheckpointStore
+  readonly #journal: Journal
+  readonly #limits: CheckpointLimits
   readonly #wanted = new CheckpointRequests()
   readonly #backupBarrier: BackupBarrier
   readonly #trimmer: JournalTrimmer
@@ -129,21 +130,29 @@ export class Checkpointer implements TurnPart {
   /** An aborted checkpoint is being removed. The store allows only one unfinished checkpoint. */
   #abandoning: Promise<void> | null = null
 
-  constructor(options: CheckpointerOptions) {
-    this.#options = options
-    this.share = new JournalShare(options)
-    this.#trimmer = new JournalTrimmer(options, this.share)
-    this.#dueShare = drawShare(options)
-    this.#backupBarrier = new BackupBarrier({
-      executor: options.executor,
-      barrier: options.barrier,
-      take: () => this.take(),
-    })
+  constructor(member: CheckpointerParts, store: CheckpointStore, journal: Journal) {
+    this.#member = member
+    this.#store = store
+    this.#journal = journal
+    this.#limits = member.options.checkpointLimits ?? CHECKPOINT_LIMITS
+    this.share = new JournalShare(member, journal)
+    this.#trimmer = new JournalTrimmer({ core: member.core, journal, share: this.share, limits: this.#limits })
+    this.#dueShare = this.#drawShare()
+    this.#backupBarrier = new BackupBarrier(member, () => this.take())
   }
 
   /** Restores everything from the last checkpoint, if there is one; returns its number in the journal, or 0. */
   async restore(): Promise<number> {
-    const { number, bytes, withoutState } = await restoreCheckpoint(this.#options)
+    const { options, core, executor, incarnations } = this.#member
+    const { number, bytes, withoutState } = await restoreCheckpoint({
+      ...options,
+      core,
+      executor,
+      incarnations,
+      store: this.#store,
+      journal: this.#journal,
+      hasState: options.sessions !== null,
+    })
     this.#lastBytes = withoutState ? this.#bytesWithState() : bytes
     this.#lastLiveBytes = this.#liveBytes
     this.#lacksState = withoutState
@@ -153,27 +162,26 @@ export class Checkpointer implements TurnPart {
 
   /** The size of the last checkpoint with state. The next one will not be much smaller. */
   #bytesWithState(): number {
-    const { store, journal } = this.#options
     try {
-      for (const number of [...store.complete].reverse()) {
-        const reader = store.read(number)
+      for (const number of [...this.#store.complete].reverse()) {
+        const reader = this.#store.read(number)
         const { header, bytes } = reader
         reader.close()
         if (header.withoutState !== true) return bytes
       }
     } catch (error) {
       // A running replica replaces a checkpoint that was deleted, also across a change of epoch.
-      if (!this.#options.hasState || (error as EpaxosError).code !== ErrorCode.corrupt) throw error
+      if (this.#member.options.sessions === null || (error as EpaxosError).code !== ErrorCode.corrupt) throw error
     }
-    return journal.bytes
+    return this.#journal.bytes
   }
 
   /** @param bytes the size of the replayed journal after the last checkpoint */
   replayed(bytes: number): void {
-    this.#point = { bytes: this.#options.journalWriter.bytes - bytes, instances: 0, commands: 0, executionMs: 0 }
+    this.#point = { bytes: this.#member.journal.bytes - bytes, instances: 0, commands: 0, executionMs: 0 }
     // If a peer's checkpoint was installed, a crash may have lost the cut that follows it, so the cut is repeated. It
     // is durable before the record of this start, and so before any link opens.
-    if (!this.#options.hasState) void this.cutJournal()
+    if (this.#member.options.sessions === null) void this.cutJournal()
   }
 
   /** Called with the time that each slice of execution took. It is measured, because a machine may report no work. */
@@ -184,7 +192,7 @@ export class Checkpointer implements TurnPart {
 
   get metrics(): Pick<Metrics, 'checkpoints' | 'checkpointFailures' | 'checkpointBytes' | 'journalFull'> {
     const counts = { checkpoints: this.#taken, checkpointFailures: this.#failures }
-    const { isJournalFull, isNeededPeerFull } = this.#options.writeLimits
+    const { isJournalFull, isNeededPeerFull } = this.#member.limits
     return { ...counts, checkpointBytes: this.#lastBytes, journalFull: Number(isJournalFull || isNeededPeerFull) }
   }
 
@@ -218,7 +226,7 @@ export class Checkpointer implements TurnPart {
   #want(wanted: { want(): Promise<CheckpointReader> }): Promise<CheckpointReader> {
     if (this.#ended) return Promise.reject(new EpaxosError(ErrorCode.closed, 'checkpointing has stopped'))
     this.hasWork = true
-    this.#options.arm()
+    this.#member.arm()
     this.hasten()
     return wanted.want()
   }
@@ -252,17 +260,19 @@ export class Checkpointer implements TurnPart {
    * checkpoint. The journal still holds batches that other members may need. Resolves when the cut is durable.
    */
   cutJournal(): Promise<void> {
-    return this.#options.journal.cut(this.#number + 1)
+    return this.#journal.cut(this.#number + 1)
   }
 
   /** The journal bytes retained only because a member has not executed them; updated every second. */
   get owedBytes(): number {
-    return this.#options.journal.bytesFrom(this.#trimmer.owedFrom)
+    return this.#journal.bytesFrom(this.#trimmer.owedFrom)
   }
 
   /** Whether the backlog takes so much of the journal's share of the disk that it should be discarded. */
   get needsRollover(): boolean {
-    return this.#options.mayRollOver && this.owedBytes > this.share.smallestBytes(this.#lastBytes) / 2
+    return (
+      this.#member.options.backlogLimitBytes !== 0 && this.owedBytes > this.share.smallestBytes(this.#lastBytes) / 2
+    )
   }
 
   /** Whether this epoch's first checkpoint that includes the machine's state is being written. */
@@ -286,19 +296,19 @@ export class Checkpointer implements TurnPart {
     this.#flushed = this.#isDue(nowMs)
     this.hasWork = this.#flushed || this.busy || this.#backupBarrier.waits
     // Flushing aligns the snapshot with the journal, so a replay never repeats what the snapshot holds.
-    if (this.#flushed) this.#options.core.flushLazyRecords()
-    else this.#options.executor.atPoint = false
+    if (this.#flushed) this.#member.core.flushLazyRecords()
+    else this.#member.executor.atPoint = false
   }
 
   turned(nowMs: number): void {
-    const isPoint = this.#flushed && this.#options.executor.betweenComponents
+    const isPoint = this.#flushed && this.#member.executor.betweenComponents
     // Execution stops after the current component. With a queue of long commands, no turn would end between two.
-    if (this.#flushed) this.#options.executor.atPoint = true
+    if (this.#flushed) this.#member.executor.atPoint = true
     this.#flushed = false
     // The epoch has ended here. Its state belongs in the first checkpoint of the next epoch, which records that end.
-    if (!isPoint || this.#options.executor.closed) return
+    if (!isPoint || this.#member.executor.closed) return
     this.#begin(nowMs)
-    this.#options.executor.atPoint = false
+    this.#member.executor.atPoint = false
   }
 
   poll(nowMs: number): void {
@@ -306,7 +316,7 @@ export class Checkpointer implements TurnPart {
     if (this.share.poll(nowMs, this.#lastBytes, this.#trimmer.owedFrom)) this.hasten()
     if (this.hasWork || !this.#mayBegin || !this.#isGrown(nowMs)) return
     this.hasWork = true
-    this.#options.arm()
+    this.#member.arm()
   }
 
   /** Writes the next slice. Called at the end of a turn, after everything has been sent. */
@@ -314,7 +324,7 @@ export class Checkpointer implements TurnPart {
     const writing = this.#writing
     if (writing === null) return
     if (writing.pacing.beginSlice()) this.#writeSlice(writing)
-    this.#options.executor.waitsForCheckpoint = this.#writing === writing && writing.pacing.pressure > 1
+    this.#member.executor.waitsForCheckpoint = this.#writing === writing && writing.pacing.pressure > 1
   }
 
   #writeSlice(writing: CheckpointInProgress): void {
@@ -325,7 +335,7 @@ export class Checkpointer implements TurnPart {
       if (!isSnapshotFailure(error)) throw error
       return this.#giveUp(writing, error)
     }
-    if (slice?.[1].length === 0) return this.#options.arm()
+    if (slice?.[1].length === 0) return this.#member.arm()
     writing.pacing.waits = true
     if (slice === undefined) return this.#finish(writing)
     writing.writer.append(...slice).then(
@@ -346,10 +356,10 @@ export class Checkpointer implements TurnPart {
     this.#writing = null
     if (writing === null) return
     release(writing)
-    if (this.#options.executor.waitsForCheckpoint) this.#options.arm()
-    this.#options.executor.waitsForCheckpoint = false
+    if (this.#member.executor.waitsForCheckpoint) this.#member.arm()
+    this.#member.executor.waitsForCheckpoint = false
     this.#point = writing.before
-    this.#retryMs = this.#options.clock.now() + RETRY_MS
+    this.#retryMs = this.#member.options.clock.now() + RETRY_MS
     this.#abandoning = writing.writer.abandon().then(() => {
       this.#abandoning = null
     })
@@ -363,24 +373,24 @@ export class Checkpointer implements TurnPart {
   }
 
   get #mayBegin(): boolean {
-    if (this.#options.machine.isReleased) return false
-    if (this.#options.core.isOutvoted) return false
+    if (this.#member.options.machine.isReleased) return false
+    if (this.#member.core.isOutvoted) return false
     // After a peer's checkpoint is installed, the next local one needs a later journal number than the previous one, or
     // {@link cutJournal} could not rule out that previous one. At the latest, the trial write by which the replica
     // becomes ready adds a value.
-    if (this.#options.core.durably.isBlocked && this.#options.journal.last === this.#number) return false
+    if (this.#member.core.durably.isBlocked && this.#journal.last === this.#number) return false
     return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#backupBarrier.inFlight
   }
 
   #isDue(nowMs: number): boolean {
-    const { limits, hasSpace, logger } = this.#options
+    const { logger } = this.#member.options
     if (!this.#mayBegin || (!this.#wanted.any && !this.#isGrown(nowMs))) return false
     // For a requested checkpoint, a tighter size estimate is good enough.
-    const moreBytes = this.#wanted.any ? Math.min(this.#grownBytes, limits.minBytes) : limits.minBytes
+    const moreBytes = this.#wanted.any ? Math.min(this.#grownBytes, this.#limits.minBytes) : this.#limits.minBytes
     // The estimate shrinks with the state, so that deleting data is a way out of a lack of space.
     const keptShare = this.#liveBytes < this.#lastLiveBytes ? this.#liveBytes / this.#lastLiveBytes : 1
     const bytes = Math.round(keptShare * this.#lastBytes + moreBytes)
-    if (hasSpace(bytes)) return true
+    if (this.#member.hasSpace(bytes)) return true
     this.#wanted.failed(ErrorCode.diskFull, 'not enough disk space')
     if (nowMs >= this.#noSpaceReportMs) {
       this.#noSpaceReportMs = nowMs + NO_SPACE_REPORT_MS
@@ -391,29 +401,30 @@ export class Checkpointer implements TurnPart {
   }
 
   get #liveBytes(): number {
-    return this.#options.machine.sizes?.liveBytes ?? 0
+    return this.#member.options.machine.sizes?.liveBytes ?? 0
   }
 
   /** The growth of the journal since the last checkpoint started. */
   get #grownBytes(): number {
-    return this.#options.journalWriter.bytes - this.#point.bytes
+    return this.#member.journal.bytes - this.#point.bytes
   }
 
   /** Whether the journal has grown enough to make a restart slow, or there is no state on disk. */
   #isGrown(nowMs: number): boolean {
     // The state was found to differ from the majority's. A checkpoint would keep it, whereas a replay by the right
     // release can still correct it.
-    if (nowMs < this.#retryMs || this.#options.core.sums.areVoid) return false
+    if (nowMs < this.#retryMs || this.#member.core.sums.areVoid) return false
     if (this.#lacksState) return true
-    if (this.#options.core.openBatches?.delaysCheckpoints === true) return false
+    if (this.#member.core.openBatches?.delaysCheckpoints === true) return false
     const grownBytes = this.#grownBytes / this.#dueShare
     if (grownBytes >= this.#dueBytes(1) && (!this.#hasLargeValues || grownBytes >= this.#dueBytes(LARGE_VALUES.growth)))
       return true
     if (this.#executionMs - this.#point.executionMs >= this.#dueExecutionMs) return true
-    const { executor, machine, limits } = this.#options
+    const { executor } = this.#member
+    const { machine } = this.#member.options
     const instances = (executor.counts.instances - this.#point.instances) / this.#dueShare
-    if (instances < limits.minInstances) return false
-    if (this.#lastBytes <= limits.minBytes && grownBytes >= this.#lastBytes / 2) return true
+    if (instances < this.#limits.minInstances) return false
+    if (this.#lastBytes <= this.#limits.minBytes && grownBytes >= this.#lastBytes / 2) return true
     // Only a machine with incremental snapshots can afford frequent checkpoints: any other pauses for the whole
     // snapshot.
     return (
@@ -422,7 +433,7 @@ export class Checkpointer implements TurnPart {
   }
 
   get #hasLargeValues(): boolean {
-    const commands = this.#options.executor.counts.commands - this.#point.commands
+    const commands = this.#member.executor.counts.commands - this.#point.commands
     const ms = this.#executionMs - this.#point.executionMs
     return this.#grownBytes >= Math.max(commands * LARGE_VALUES.bytesPerCommand, ms * LARGE_VALUES.bytesPerMs)
   }
@@ -430,7 +441,7 @@ export class Checkpointer implements TurnPart {
   /** The growth of the journal at which a checkpoint is due, if it may grow by this multiple of the state. */
   #dueBytes(growth: number): number {
     return Math.min(
-      Math.max(this.#options.limits.minBytes, growth * this.#lastBytes),
+      Math.max(this.#limits.minBytes, growth * this.#lastBytes),
       this.share.smallestBytes(this.#lastBytes) / 2,
     )
   }
@@ -440,15 +451,16 @@ export class Checkpointer implements TurnPart {
   }
 
   #begin(nowMs: number): void {
-    const { core, executor, incarnations, identity, epochStart: start, journal, journalWriter } = this.#options
-    const { store, clock, arm, limits } = this.#options
+    const { core, executor, incarnations } = this.#member
+    const { identity, epochStart: start } = this.#member.options
+    const { clock } = this.#member.options
     const { clusterVersion } = identity.members
     const snapshot = core.snapshot()
     let execution: ExecutionSnapshot | undefined
     let writer: CheckpointWriter
     try {
       execution = executor.capture()
-      writer = store.begin(headerOf({ ...identity, clusterVersion }, journal.last, snapshot.head))
+      writer = this.#store.begin(headerOf({ ...identity, clusterVersion }, this.#journal.last, snapshot.head))
     } catch (error) {
       snapshot.release()
       if (execution === undefined && !isSnapshotFailure(error)) throw error
@@ -465,8 +477,8 @@ export class Checkpointer implements TurnPart {
     const pacing: CheckpointPacing = new CheckpointPacing(
       {
         clock,
-        arm,
-        limits,
+        arm: () => this.#member.arm(),
+        limits: this.#limits,
         writer,
         execution,
         grownBytes: () => this.#grownBytes,
@@ -480,7 +492,7 @@ export class Checkpointer implements TurnPart {
     )
     this.#writing = {
       writer,
-      number: journal.last,
+      number: this.#journal.last,
       snapshot,
       execution,
       slices: slicesOf(contents, pacing.slice, clock),
@@ -490,25 +502,28 @@ export class Checkpointer implements TurnPart {
       pacing,
     }
     this.#wanted.begun()
-    this.#dueShare = drawShare(this.#options)
+    this.#dueShare = this.#drawShare()
     const { instances, commands } = executor.counts
-    this.#point = { bytes: journalWriter.bytes, instances, commands, executionMs: this.#executionMs }
-    this.#options.arm()
+    this.#point = { bytes: this.#member.journal.bytes, instances, commands, executionMs: this.#executionMs }
+    this.#member.arm()
   }
 
   #finish(writing: CheckpointInProgress): void {
     // Journal numbers must never be reused, so the values that the snapshot covers must be durable first.
-    this.#options.core.afterDurable(writing.number, () => {
+    this.#member.core.afterDurable(writing.number, () => {
       if (this.#writing !== writing) return
       writing.writer.finish().then(
-        guarded(this.#options.failed, () => this.#finished(writing)),
+        guarded(
+          (error) => this.#member.fail(error),
+          () => this.#finished(writing),
+        ),
         (error) => this.#giveUp(writing, error as Error),
       )
     })
   }
 
   #finished(writing: CheckpointInProgress): void {
-    const { clock, logger, store } = this.#options
+    const { clock, logger } = this.#member.options
     release(writing)
     const nowMs = clock.now()
     const { number, writer, sinceMs } = writing
@@ -522,7 +537,7 @@ export class Checkpointer implements TurnPart {
     this.#trim(nowMs)
     if (this.#writing !== writing) return
     this.#writing = null
-    this.#wanted.finished(() => store.latest() as CheckpointReader)
+    this.#wanted.finished(() => this.#store.latest() as CheckpointReader)
   }
 
   #giveUp(writing: CheckpointInProgress, error: Error): void {
@@ -534,17 +549,18 @@ export class Checkpointer implements TurnPart {
   #reportFailure({ message }: Error): void {
     this.#wanted.failed(ErrorCode.storage, message)
     this.#failures++
-    this.#retryMs = this.#options.clock.now() + RETRY_MS
-    this.#options.logger.error({ error: message }, 'failed to write checkpoint; keeping the previous one')
+    this.#retryMs = this.#member.options.clock.now() + RETRY_MS
+    this.#member.options.logger.error({ error: message }, 'failed to write checkpoint; keeping the previous one')
   }
 
   #trim(nowMs: number): void {
     this.#trimmer.trim(nowMs, this.#number, this.#executionMs, this.#dueBytes(1), this.#dueExecutionMs)
   }
-}
 
-function drawShare({ limits: { jitter }, random }: CheckpointerOptions): number {
-  return jitter === undefined ? 1 : 1 - jitter * random()
+  #drawShare(): number {
+    const { jitter } = this.#limits
+    return jitter === undefined ? 1 : 1 - jitter * this.#member.options.random()
+  }
 }
 
 /** Whether the machine has failed to produce its snapshot, which leaves the replica intact. */

@@ -1,10 +1,15 @@
-import type { JournalShare, JournalShareOptions } from '../limits/journal-share.ts'
+import type { CoreHandle } from '../../../core/protocol/handle.ts'
+import type { Journal } from '../../storage/journal.ts'
+import type { JournalShare } from '../limits/journal-share.ts'
 import type { CheckpointLimits } from './write-checkpoint.ts'
 
 /** The interval between checks of how much of the journal the peers still need. */
 const TRIM_MS = 1000
 
-interface TrimmerOptions extends Pick<JournalShareOptions, 'core' | 'journal' | 'neededByLearner'> {
+interface TrimmerOptions {
+  readonly core: CoreHandle
+  readonly journal: Journal
+  readonly share: Pick<JournalShare, 'findLate' | 'neededByLearner'>
   readonly limits: Pick<CheckpointLimits, 'longFactor'>
 }
 
@@ -18,14 +23,12 @@ export class JournalTrimmer {
   /** The first value with a batch that some member has not executed. */
   owedFrom: number = Number.POSITIVE_INFINITY
   readonly #options: TrimmerOptions
-  readonly #share: Pick<JournalShare, 'findLate'>
   #trimmedTo = 0
   /** The time spent on execution when no member last needed a batch from before the checkpoint. */
   #unowedExecutionMs = 0
 
-  constructor(options: TrimmerOptions, share: Pick<JournalShare, 'findLate'>) {
+  constructor(options: TrimmerOptions) {
     this.#options = options
-    this.#share = share
   }
 
   /**
@@ -38,16 +41,16 @@ export class JournalTrimmer {
    * @param dueExecutionMs the execution time after which one is due
    */
   trim(nowMs: number, number: number, executionMs: number, dueBytes: number, dueExecutionMs: number): void {
-    const { core, journal, limits } = this.#options
+    const { core, journal, share, limits } = this.#options
     this.nextMs = nowMs + TRIM_MS
     this.owedFrom = core.oldestOwedValue
     // A snapshot in progress may read batches back from the journal, even if they have executed everywhere since it
     // began.
-    const neededFrom = core.openSnapshots > 0 ? this.#trimmedTo + 1 : this.#options.neededByLearner()
+    const neededFrom = core.openSnapshots > 0 ? this.#trimmedTo + 1 : share.neededByLearner
     const upTo = Math.min(number, this.owedFrom - 1, neededFrom - 1)
     if (upTo > this.#trimmedTo) journal.trim(upTo + 1)
     this.#trimmedTo = upTo
-    this.#share.findLate(nowMs)
+    share.findLate(nowMs)
     if (this.owedFrom > number) this.#unowedExecutionMs = executionMs
     const isSlow = executionMs - this.#unowedExecutionMs > limits.longFactor * dueExecutionMs
     core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * dueBytes ? number : 0)

@@ -27,7 +27,9 @@ const MAX_MERGED_SLICES = 64
 /** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Longer pauses take several. */
 const MAX_TIMER_MS = 500
 
-interface PacingOptions extends Pick<PartOptions, 'clock' | 'arm'> {
+interface PacingOptions extends Pick<PartOptions, 'clock'> {
+  /** Schedules a turn. */
+  readonly arm: () => void
   readonly limits: CheckpointLimits
   readonly writer: Pick<CheckpointWriter, 'bytes'>
   readonly execution: Pick<ExecutionSnapshot, 'stopped' | 'waitingBytes'>

@@ -163,18 +163,6 @@ async function readState(
   const state = new OfflineReplica({ members, row, engine, machine, readBatch: batchReader(journal, members), skip })
   const { core, executor } = state
   const bytes = Buffer.from(incarnation, 'hex')
-  const incarnations = new Incarnations({
-    id,
-    members,
-    clusterId: newest?.start.clusterId ?? null,
-    incarnation: bytes,
-    origin,
-    nonce: new Uint8Array(16),
-    heard: () => 0,
-    write: async () => 0,
-    superseded() {},
-    bootstrapped() {},
-  })
   // Keep the previous checkpoint too: this directory may be the only copy left.
   const kept = { complete: store.complete, read: (number: number) => store.read(number), settle: () => {} }
   const restored = origin === undefined ? {} : { origin }
@@ -188,6 +176,10 @@ async function readState(
     known: knownWith(machine),
     ...restored,
   }
+  const incarnations = new Incarnations({
+    options: { identity, epochStart: newest?.start ?? null, startNonce: new Uint8Array(16) },
+    journal: { write: async () => 0 },
+  })
   const makeEngine = ({ quorums }: Membership) => loadEngine({ replicas: quorums.replicas })
   const parts = { core, executor, machine, makeEngine, incarnations, hasState: false, clock: realClock, logger: SILENT }
   const openInitialState = () => openCheckpoints(directory.initialStatePath)

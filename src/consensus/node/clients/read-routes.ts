@@ -1,6 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Vector } from '../../../core/engine/engine.ts'
 import { FootprintBuilder } from '../../../core/engine/footprint.ts'
+import type { Budget } from '../../execution/batch-execution.ts'
 import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { prepareGroup } from '../../execution/prepare-group.ts'
@@ -14,19 +15,22 @@ import {
 } from '../base/requests.ts'
 import type { Freshness } from './reads/freshness.ts'
 import { probedLate, type ReadGroup } from './reads/read-groups.ts'
-import { Reads, type ReadsOptions } from './reads/reads.ts'
-import { StaleReads, type StaleReadsOptions } from './reads/stale-reads.ts'
+import type { ReadsParts } from './reads/reads.ts'
+import { Reads } from './reads/reads.ts'
+import type { StaleReadsParts } from './reads/stale-reads.ts'
+import { StaleReads } from './reads/stale-reads.ts'
 import type { Expiries } from './time/expiries.ts'
 import type { ListingExpiries } from './time/listing-expiries.ts'
 import type { Proposals } from './writes/proposals.ts'
 
-export interface ReadRoutesOptions extends Omit<ReadsOptions & StaleReadsOptions, 'seesDue' | 'toLog' | 'holds'> {
-  readonly expiries: Pick<Expiries, 'before' | 'mayBeDue' | 'mayAnyBeDue' | 'seesDue'>
+/** A member, or a follower. */
+export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
+  readonly expiries: Pick<Expiries, 'stampTime' | 'before' | 'mayBeDue' | 'mayAnyBeDue' | 'seesDue'>
   readonly listings: ListingExpiries
   readonly proposals: Pick<Proposals, 'submit'>
   readonly freshness: Pick<Freshness, 'ageMs' | 'ask' | 'want'>
   /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */
-  readonly upTo: (token: string) => Vector
+  slotsOf(token: string): Vector
   /** On a follower, which has no `core`: sends a group to a member. */
   readonly forward?: (group: Uint8Array, mode: NamedMode, respond: Respond, requester: Requester) => void
 }
@@ -45,17 +49,18 @@ export interface ReadRoutesOptions extends Omit<ReadsOptions & StaleReadsOptions
 export class ReadRoutes {
   readonly reads: Reads
   readonly staleReads: StaleReads
-  readonly #options: ReadRoutesOptions
+  readonly #member: ReadRoutesParts
 
-  constructor(options: ReadRoutesOptions) {
-    const { expiries, listings, notReady } = options
-    const parts = { ...options, seesDue: expiries.seesDue.bind(expiries), toLog: this.#toLog.bind(this) }
-    this.#options = options
-    this.reads = new Reads({ ...parts, holds: listings.holds.bind(listings) })
+  /** @param staleBudget the budget per turn for stale reads */
+  constructor(member: ReadRoutesParts, staleBudget: Budget) {
+    this.#member = member
+    this.reads = new Reads(member, (group) => this.#toLog(group))
     // A group with a bound is admitted by a replica that is not ready, too.
-    const toLog = (group: ReadGroup, reason = notReady()) =>
-      reason === null ? this.#toLog(group) : group.respond(notReadyRefusal(reason))
-    this.staleReads = new StaleReads({ ...parts, toLog })
+    this.staleReads = new StaleReads(member, staleBudget, (group) => {
+      const reason = member.notReady
+      if (reason === null) this.#toLog(group)
+      else group.respond(notReadyRefusal(reason))
+    })
   }
 
   /**
@@ -64,9 +69,10 @@ export class ReadRoutes {
    * @param nowMs when the group arrived: its timeout counts from then
    */
   submit(group: Uint8Array, mode: NamedMode, respond: Respond, min: string, nowMs: number, requester: Requester): void {
-    const { machine, expiries, proposals, forward, upTo, requestTimeoutMs } = this.#options
+    const { expiries, proposals, forward } = this.#member
+    const { machine, requestTimeoutMs } = this.#member.options
     if (mode === 'min') {
-      if (this.reads.submit(group, nowMs, upTo(min), respond, false, requester)) return
+      if (this.reads.submit(group, nowMs, this.#member.slotsOf(min), respond, false, requester)) return
       assertOnlyReads(group, machine)
       throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: a command must read 1 to 512 keys')
     }
@@ -83,10 +89,10 @@ export class ReadRoutes {
 
   /** Like {@link submit}, for a group that {@link startsWithQuery}. */
   query(group: Uint8Array, mode: NamedMode, respond: Respond, min: string, requester: Requester): void {
-    const { listings, forward, upTo } = this.#options
+    const { listings, forward } = this.#member
     if (mode === 'log')
       throw new EpaxosError(ErrorCode.badCommand, 'invalid consistency for a query: queries cannot go through the log')
-    if (mode === 'min') return this.reads.query(group, upTo(min), respond, requester)
+    if (mode === 'min') return this.reads.query(group, this.#member.slotsOf(min), respond, requester)
     if (mode === 'stale' || (mode === 'local' && this.#isFresh))
       return this.reads.query(group, mode, respond, requester)
     if (forward === undefined) return this.reads.query(group, 'linearizable', respond, requester)
@@ -99,15 +105,16 @@ export class ReadRoutes {
    * neither: the caller then admits the group without its bound.
    */
   submitWithin(group: Uint8Array, maxAgeMs: number, respond: Respond, requester: Requester): boolean {
-    const { machine, freshness, expiries, time, lagMs, notReady, arm } = this.#options
+    const { freshness, expiries } = this.#member
+    const { machine } = this.#member.options
     freshness.want(maxAgeMs)
     // A ready replica makes a linearizable read wait for the agreed time.
-    if (!this.#isWithin(maxAgeMs) || (time() === null && notReady() === null)) return false
+    if (!this.#isWithin(maxAgeMs) || (expiries.stampTime() === null && this.#member.notReady === null)) return false
     try {
       if (startsWithQuery(group, machine)) {
-        if (expiries.mayAnyBeDue(lagMs())) return false
+        if (expiries.mayAnyBeDue(this.#member.timeLagMs ?? 0)) return false
         this.reads.query(group, 'local', respond, requester)
-        arm()
+        this.#member.arm()
       } else if (this.#mayBeDue(group)) return false
       else this.staleReads.submit(group, respond, requester, false)
     } catch (error) {
@@ -117,24 +124,25 @@ export class ReadRoutes {
   }
 
   get #isFresh(): boolean {
-    this.#options.freshness.ask()
+    this.#member.freshness.ask()
     return this.#isWithin(MAX_LOCAL_AGE_MS)
   }
 
   #isWithin(maxAgeMs: number): boolean {
-    return (this.#options.freshness.ageMs ?? Number.POSITIVE_INFINITY) <= maxAgeMs
+    return (this.#member.freshness.ageMs ?? Number.POSITIVE_INFINITY) <= maxAgeMs
   }
 
   #mayBeDue(group: Uint8Array): boolean {
-    return this.#options.expiries.mayBeDue(group, undefined, this.#options.lagMs())
+    return this.#member.expiries.mayBeDue(group, undefined, this.#member.timeLagMs ?? 0)
   }
 
   /** Proposes a group that has waited to be read outside the log. It keeps its deadline. */
   #toLog({ bytes, sinceMs, respond, requester }: ReadGroup): void {
-    const { proposals, clock, requestTimeoutMs, arm } = this.#options
+    const { proposals } = this.#member
+    const { clock, requestTimeoutMs } = this.#member.options
     try {
       proposals.submit(bytes, clock.now(), probedLate(respond), requester, sinceMs + requestTimeoutMs)
-      arm()
+      this.#member.arm()
     } catch (error) {
       respond(refusalBy(error))
     }

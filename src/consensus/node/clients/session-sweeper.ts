@@ -1,3 +1,5 @@
+import type { CoreStatus } from '../../../core/protocol/handle.ts'
+import type { Membership } from '../../../core/protocol/membership.ts'
 import { TTL_TICKS } from '../../execution/age.ts'
 import { encodeSweep, encodeTick } from '../../execution/groups.ts'
 import type { SessionRegistry } from '../../execution/sessions.ts'
@@ -12,22 +14,21 @@ import {
   type SessionLimits,
   type SessionUsage,
 } from '../../execution/sweep.ts'
-import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { ClusterShares } from '../base/shares.ts'
+import type { MemberParts, TurnPart } from '../base/turn-part.ts'
 import type { WriteLimits } from '../limits/write-limits.ts'
 import type { Proposals } from './writes/proposals.ts'
 
-export interface SweeperOptions extends Pick<PartOptions, 'notReady'> {
+export interface SweeperParts extends Pick<MemberParts, 'notReady'> {
+  readonly options: {
+    readonly identity: { readonly members: Pick<Membership, 'epoch' | 'isReadOnly' | 'clusterVersion'> }
+    /** The smallest share of memory for sessions among the members. */
+    readonly shares: Pick<ClusterShares, 'sessionBytes'>
+    /** The minimum time for which a session is retained after its last use. */
+    readonly sessionTtlMs: number
+  }
+  readonly core: Pick<CoreStatus, 'id'>
   readonly sessions: SessionRegistry
-  readonly core: Pick<PartOptions['core'], 'id'>
-  readonly identity: { readonly members: Pick<PartOptions['identity']['members'], 'epoch' | 'isReadOnly'> }
-  /** The smallest share of memory for sessions among the members; not limited by default. */
-  readonly shares?: { readonly sessionBytes: number }
-  /** The minimum time for which a session is retained after its last use. */
-  readonly ttlMs: number
-  /**
-   * Whether a session whose name a client has chosen keeps its highest request number when it expires. Default false.
-   */
-  readonly keepsNames?: boolean
   readonly proposals: Pick<Proposals, 'submitAlone'>
   /** The sweeper sets these flags for the kinds of sessions that are over capacity. */
   readonly limits: Pick<WriteLimits, 'areFull' | 'areCrowded'>
@@ -79,7 +80,7 @@ class SweepTrigger {
  * elapsed, when its own clock says so.
  */
 export class Sweeper implements TurnPart {
-  readonly #options: SweeperOptions
+  readonly #member: SweeperParts
   #sweeping = false
   #claiming = false
   readonly #triggers = { opened: new SweepTrigger(), chosen: new SweepTrigger() }
@@ -88,35 +89,35 @@ export class Sweeper implements TurnPart {
   #ticks = -1
   #tickMs = 0
 
-  constructor(options: SweeperOptions) {
-    this.#options = options
+  constructor(member: SweeperParts) {
+    this.#member = member
     this.#limitHeldResults()
   }
 
   poll(nowMs: number): void {
     this.#updateLimits()
-    const { notReady, identity } = this.#options
+    const { identity } = this.#member.options
     // A read-only cluster evicts no session: a retry of its request would later be applied a second time.
-    if (notReady() !== null || identity.members.isReadOnly) return
+    if (this.#member.notReady !== null || identity.members.isReadOnly) return
     this.#sweepIfDue(nowMs)
     this.#claimIfElapsed(nowMs)
   }
 
   get #shareBytes(): number {
-    return this.#options.shares?.sessionBytes ?? Number.POSITIVE_INFINITY
+    return this.#member.options.shares.sessionBytes
   }
 
   get #sessionLimits(): SessionLimits {
-    return limitsWithin(this.#shareBytes, this.#options.sessions.limits)
+    return limitsWithin(this.#shareBytes, this.#member.sessions.limits)
   }
 
   #limitHeldResults(): void {
-    this.#options.sessions.maxHeldBytes = limitsWithin(this.#shareBytes, SESSION_LIMITS).bytes
+    this.#member.sessions.maxHeldBytes = limitsWithin(this.#shareBytes, SESSION_LIMITS).bytes
   }
 
   #updateLimits(): void {
     this.#limitHeldResults()
-    const { sessions, limits } = this.#options
+    const { sessions, limits } = this.#member
     const sessionLimits = this.#sessionLimits
     for (const kind of SESSION_KINDS) {
       const kept = sessions.keptBy(kind)
@@ -126,7 +127,7 @@ export class Sweeper implements TurnPart {
   }
 
   #sweepIfDue(nowMs: number): void {
-    const { sessions, proposals } = this.#options
+    const { sessions, proposals } = this.#member
     const { generation } = sessions
     const limits = this.#sessionLimits
     if (generation !== this.#generation) {
@@ -153,14 +154,17 @@ export class Sweeper implements TurnPart {
    * executed here, or from the start of this process.
    */
   #claimIfElapsed(nowMs: number): void {
-    const { sessions, core, identity, ttlMs, proposals, keepsNames = false } = this.#options
-    const { epoch } = identity.members
+    const { sessions, core, proposals } = this.#member
+    const { identity, sessionTtlMs } = this.#member.options
+    const { epoch, clusterVersion } = identity.members
     const { ticks } = sessions
     if (ticks !== this.#ticks) {
       this.#ticks = ticks
       this.#tickMs = nowMs
     }
-    if (this.#claiming || nowMs - this.#tickMs < ttlMs / TTL_TICKS) return
+    if (this.#claiming || nowMs - this.#tickMs < sessionTtlMs / TTL_TICKS) return
+    // From this format on, a name that a client has chosen stays open when its session expires.
+    const keepsNames = clusterVersion.format >= 17
     if (!sessions.canAge(keepsNames) || sessions.hasClaimed(core.id, epoch)) return
     this.#claiming = true
     proposals.submitAlone(encodeTick(ticks, epoch, keepsNames), () => {

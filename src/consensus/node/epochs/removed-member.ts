@@ -35,19 +35,10 @@ export class RemovedMember {
 
   constructor(options: RemovedMemberOptions) {
     const { identity, start, nonce } = options
-    const { members, clusterId } = start
     this.#options = options
     this.#incarnations = new Incarnations({
-      id: identity.id,
-      members,
-      clusterId,
-      incarnation: identity.incarnation,
-      origin: identity.origin,
-      nonce,
-      write: (records) => this.#write(records),
-      heard: () => 0,
-      superseded: () => {},
-      bootstrapped: () => {},
+      options: { identity: { ...identity, members: start.members }, epochStart: start, startNonce: nonce },
+      journal: { write: (records) => this.#write(records) },
     })
   }
 

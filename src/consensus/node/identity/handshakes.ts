@@ -1,44 +1,43 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
 import type { Claim, HandshakeState, Refusal, Verdict } from '../../transport/transport.ts'
-import type { Logger } from '../base/logger.ts'
 import type { NotReady } from '../base/not-ready.ts'
-import type { TurnPart } from '../base/turn-part.ts'
+import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { BootstrapRules } from './bootstrap-guard.ts'
 import type { Incarnations } from './incarnations.ts'
 
-export interface HandshakesOptions {
-  readonly members: Membership
+interface HandshakesParts extends Pick<MemberParts, 'fail'> {
+  readonly options: Pick<PartOptions, 'logger'> & {
+    readonly identity: { readonly members: Membership }
+    /** Set if the replica can wait to be added instead. Refusals before the bootstrap then do not stop it. */
+    readonly bootstrapGuard?: BootstrapRules
+  }
   readonly incarnations: Incarnations
-  readonly logger: Logger
-  /** If true, refusals before the bootstrap do not stop the replica; see `BootstrapGuard`. */
-  readonly mayWait: boolean
-  /** Called when the peers refuse this replica permanently. */
-  readonly failed: (error: Error) => void
 }
 
 /** Admits peers, tracks their refusals of this replica, and reports both to the operator. */
 export class Handshakes implements TurnPart {
-  readonly #options: HandshakesOptions
+  readonly #member: HandshakesParts
   readonly #refusals: Refusals
   /** The refusals by replicas that are not members. */
   readonly #others = new Refusals(0)
   /** The last bootstrap status that was logged. */
   #loggedBootstrap = ''
 
-  constructor(options: HandshakesOptions) {
-    this.#options = options
-    this.#refusals = new Refusals(options.members.quorums.crashes)
+  constructor(member: HandshakesParts) {
+    this.#member = member
+    this.#refusals = new Refusals(member.options.identity.members.quorums.crashes)
   }
 
   /** Equal on all members and unique to the cluster; null until the bootstrap is complete. */
   get clusterId(): string | null {
-    const { incarnations } = this.#options
+    const { incarnations } = this.#member
     return incarnations.bootstrapped ? incarnations.clusterId : null
   }
 
   /** Null once the bootstrap is complete; otherwise the not-ready reason, which lists the missing members. */
   get notBootstrapped(): NotReady | null {
-    const { incarnations } = this.#options
+    const { incarnations } = this.#member
     if (incarnations.bootstrapped) return null
     const names = incarnations.missing.map((peer) => this.#nameOf(peer))
     const text = `bootstrap: waiting for ${names.join(', ')}: the first start needs all members`
@@ -51,20 +50,20 @@ export class Handshakes implements TurnPart {
   }
 
   get handshakeState(): HandshakeState {
-    return this.#options.incarnations.handshakeState
+    return this.#member.incarnations.handshakeState
   }
 
   /** See `TransportHandlers.admit`. */
   async admit(peer: number, claim: Claim, dialled: boolean): Promise<Verdict> {
     if (dialled) for (const refusals of [this.#refusals, this.#others]) refusals.welcomed(peer)
-    return this.#options.incarnations.admit(peer, claim, dialled)
+    return this.#member.incarnations.admit(peer, claim, dialled)
   }
 
   /** See `TransportHandlers.refused`. */
   refused(peer: number, reason: Refusal, clusterId: string | null, details = ''): void {
-    const { members, logger, mayWait } = this.#options
+    const { identity, logger, bootstrapGuard } = this.#member.options
     // A refusal by a removed replica or one of a later epoch is never fatal: it may not know this epoch's members.
-    if (rowOf(members, peer) < 0) {
+    if (rowOf(identity.members, peer) < 0) {
       const isNew = this.#others.refused(peer, reason, clusterId)
       if (isNew)
         logger.info(
@@ -75,8 +74,9 @@ export class Handshakes implements TurnPart {
     }
     if (!this.#refusals.refused(peer, reason, clusterId, details)) return
     logger.warn({ peer, reason, clusterId }, `connection refused by peer: ${meaningOf(reason, clusterId, details)}`)
-    const why = mayWait && !this.handshakeState.bootstrapped ? null : this.#refusals.fatalReason(this.handshakeState)
-    if (why !== null) this.#options.failed(new EpaxosError(ErrorCode.refusedByPeers, why))
+    const mayWait = bootstrapGuard !== undefined && !this.handshakeState.bootstrapped
+    const why = mayWait ? null : this.#refusals.fatalReason(this.handshakeState)
+    if (why !== null) this.#member.fail(new EpaxosError(ErrorCode.refusedByPeers, why))
   }
 
   poll(): void {
@@ -84,11 +84,11 @@ export class Handshakes implements TurnPart {
     const text = notBootstrapped?.text ?? 'cluster bootstrapped: all members know each other'
     if (text === this.#loggedBootstrap) return
     this.#loggedBootstrap = text
-    this.#options.logger.info(notBootstrapped === null ? { clusterId } : {}, text)
+    this.#member.options.logger.info(notBootstrapped === null ? { clusterId } : {}, text)
   }
 
   #nameOf(peer: number): string {
-    const { members } = this.#options
+    const { members } = this.#member.options.identity
     const member = members.members[rowOf(members, peer)]
     return `replica ${peer}${member === undefined ? '' : ` (${member.address})`}`
   }

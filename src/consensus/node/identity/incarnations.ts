@@ -1,27 +1,28 @@
 import { createHash } from 'node:crypto'
-import { type Membership, rowOf } from '../../../core/protocol/membership.ts'
+import type { CoreHandle } from '../../../core/protocol/handle.ts'
+import { rowOf } from '../../../core/protocol/membership.ts'
 import { type MemberRecord, type PeerRecord, RecordType, type Start } from '../../../core/protocol/records.ts'
 import { CLUSTER_ID_BYTES, EARLIER_START_BYTES, MAX_EARLIER_STARTS } from '../../codec/limits.ts'
 import { isLearner } from '../../transport/handshake-rules.ts'
-import type { Claim, HandshakeState, Identity, Refusal, Verdict } from '../../transport/transport.ts'
+import type { Claim, HandshakeState, MemberIdentity, Refusal, Verdict } from '../../transport/transport.ts'
+import type { PartOptions } from '../base/turn-part.ts'
 
-export interface IncarnationsOptions {
-  readonly id: number
-  readonly members: Membership
-  /** The cluster id after epoch 0; null in epoch 0, where it is derived from the members. */
-  readonly clusterId: string | null
-  readonly incarnation: Uint8Array
-  readonly origin?: Identity['origin'] | undefined
-  /** The nonce of this start: 16 random bytes. */
-  readonly nonce: Uint8Array
-  /** Writes records into one journal value; resolves with its number when it is durable. */
-  readonly write: (records: readonly MemberRecord[]) => Promise<number>
-  /** The highest number of a durable journal value that the peer has reported since this start. */
-  readonly heard: (peer: number) => number
-  /** Called before a later start of the peer is admitted: nothing from an earlier start may be handled any more. */
-  readonly superseded: (peer: number) => void
-  /** Called once, when all members are known to know each other. */
-  readonly bootstrapped: () => void
+/** A member. A removed replica and an offline restore keep the records too, but have no transport and no core. */
+interface IncarnationsParts {
+  readonly options: Pick<PartOptions, 'startNonce'> & {
+    readonly identity: Pick<MemberIdentity, 'id' | 'members' | 'incarnation' | 'origin'>
+    /** Null in epoch 0, where the cluster id is derived from the members. */
+    readonly epochStart: { readonly clusterId: string } | null
+    readonly transport?: { drop(peer: number): void }
+  }
+  readonly journal: {
+    /** Writes records into one journal value; resolves with its number when it is durable. */
+    write(records: readonly MemberRecord[]): Promise<number>
+  }
+  readonly core?: Pick<CoreHandle, 'markBootstrapped'> & {
+    /** `journal` is the highest number of a durable journal value that the peer has reported since this start. */
+    readonly peers: { of(row: number): { readonly journal: number } }
+  }
 }
 
 /**
@@ -36,7 +37,8 @@ export interface IncarnationsOptions {
  * Later epochs list the incarnations of all their members, so they need no MET records (protocol.md §11).
  */
 export class Incarnations {
-  readonly #options: IncarnationsOptions
+  readonly #member: IncarnationsParts
+  readonly #identity: IncarnationsParts['options']['identity']
   readonly #known = new Map<number, PeerRecord>()
   /** Peers whose incarnation is durable here. */
   readonly #written = new Set<number>()
@@ -55,10 +57,12 @@ export class Incarnations {
   /** True once a peer's frame has shown that the bootstrap is complete, and that is being recorded. */
   #gossip = false
 
-  constructor(options: IncarnationsOptions) {
-    this.#options = options
-    this.#start = { number: 1, nonce: options.nonce }
-    this.#clusterId = options.clusterId
+  constructor(member: IncarnationsParts) {
+    const { identity, startNonce, epochStart } = member.options
+    this.#member = member
+    this.#identity = identity
+    this.#start = { number: 1, nonce: startNonce }
+    this.#clusterId = epochStart?.clusterId ?? null
   }
 
   /** Applies a record from a checkpoint or, after that, from the journal. */
@@ -89,7 +93,7 @@ export class Incarnations {
 
   /** Records this start. Resolves when it is durable; no link may be opened before that. */
   async start(): Promise<void> {
-    this.#startedAt = await this.#options.write([{ type: RecordType.start, ...this.#start }])
+    this.#startedAt = await this.#member.journal.write([{ type: RecordType.start, ...this.#start }])
   }
 
   /**
@@ -98,7 +102,7 @@ export class Incarnations {
    *
    * @param members the membership of the checkpoint; that of the next epoch for its first checkpoint
    */
-  snapshot(members = this.#options.members): MemberRecord[] {
+  snapshot(members = this.#identity.members): MemberRecord[] {
     const nonces = [...this.#nonces, this.#start.nonce]
     const first = this.#start.number - this.#nonces.length
     const starts = nonces.map((nonce, i) => ({ type: RecordType.start, number: first + i, nonce }))
@@ -157,7 +161,7 @@ export class Incarnations {
   }
 
   #refusal(peer: number, claim: Claim): Refusal | null {
-    const { epoch } = this.#options.members
+    const { epoch } = this.#identity.members
     if (claim.epoch > epoch) return this.#refusalOfLater(peer, claim)
     if (epoch > 0) return this.#refusalInLater(peer, claim)
     // A learner cannot join epoch 0: the epoch that adds a member lists it.
@@ -186,7 +190,7 @@ export class Incarnations {
     const isOurs = claim.bootstrapped && claim.clusterId === this.#clusterId
     if (claim.clusterId !== null && claim.clusterId !== this.#clusterId) return 'foreign'
     // A removed replica may fetch the checkpoint that shows its removal. No other non-member is admitted.
-    if (incarnation === null) return isOurs && peer < this.#options.members.nextId ? null : 'unknown'
+    if (incarnation === null) return isOurs && peer < this.#identity.members.nextId ? null : 'unknown'
     if (!isSame(incarnation, claim.incarnation)) return 'amnesiac'
     const known = this.#known.get(peer)
     // If this directory has already started as a member, a learner with its incarnation is an outdated copy.
@@ -197,23 +201,23 @@ export class Incarnations {
 
   /** Whether the peer cannot vote in this epoch, so that nothing has to be recorded about it. */
   #isGuest(peer: number, claim: Claim): boolean {
-    return isLearner(claim) || (this.#options.members.epoch + claim.epoch > 0 && this.#incarnationOf(peer) === null)
+    return isLearner(claim) || (this.#identity.members.epoch + claim.epoch > 0 && this.#incarnationOf(peer) === null)
   }
 
   /** The incarnation of a member; null for a non-member, or if it is not known yet. */
   #incarnationOf(peer: number): Uint8Array | null {
-    const { members } = this.#options.members
+    const { members } = this.#identity.members
     const named = members.find(({ id }) => id === peer)?.incarnation ?? null
     return named ?? this.#known.get(peer)?.incarnation ?? null
   }
 
   get #isLater(): boolean {
-    return this.#options.members.epoch > 0
+    return this.#identity.members.epoch > 0
   }
 
   /** The incarnation of a member, if it is durably recorded here; otherwise null. */
   incarnationOf(id: number): Uint8Array | null {
-    const { id: self, incarnation } = this.#options
+    const { id: self, incarnation } = this.#identity
     if (id === self) return incarnation
     return this.#written.has(id) || this.#isLater ? this.#incarnationOf(id) : null
   }
@@ -232,10 +236,11 @@ export class Incarnations {
   }
 
   #learn(id: number, { incarnation, start, journal }: Claim): void {
-    this.#options.superseded(id)
+    // Nothing from an earlier start of the peer may be handled any more.
+    this.#member.options.transport?.drop(id)
     const record: PeerRecord = { type: RecordType.peer, id, incarnation, start, heard: journal }
     this.#known.set(id, record)
-    const written = this.#options.write([record]).then(() => {
+    const written = this.#member.journal.write([record]).then(() => {
       this.#written.add(id)
       this.#name()
     })
@@ -251,7 +256,7 @@ export class Incarnations {
     const ids = peers.filter((peer) => !this.#met.has(peer))
     if (ids.length === 0) return
     for (const id of ids) this.#metRecorded.add(id)
-    await this.#options.write(ids.map((id) => ({ type: RecordType.met, id })))
+    await this.#member.journal.write(ids.map((id) => ({ type: RecordType.met, id })))
     for (const id of ids) this.#met.add(id)
     this.#checkBootstrapped()
   }
@@ -259,7 +264,7 @@ export class Incarnations {
   /** Computes the cluster id once the incarnations of all members are durable. */
   #name(): void {
     if (this.#clusterId !== null || this.#written.size < this.#peers.length) return
-    const { id: self, members, incarnation, origin = '' } = this.#options
+    const { id: self, members, incarnation, origin = '' } = this.#identity
     // Members that start from different backups compute different ids, so they never complete the bootstrap.
     const hash = createHash('sha256').update(origin, 'hex')
     for (const { id } of members.members) {
@@ -275,15 +280,15 @@ export class Incarnations {
 
   #markBootstrapped(): void {
     this.#bootstrapped = true
-    this.#options.bootstrapped()
+    this.#member.core?.markBootstrapped()
   }
 
   #heard({ id, heard }: PeerRecord): number {
-    return Math.max(heard, this.#options.heard(id))
+    return Math.max(heard, this.#member.core?.peers.of(rowOf(this.#identity.members, id)).journal ?? 0)
   }
 
   get #peers(): number[] {
-    const { id: self, members } = this.#options
+    const { id: self, members } = this.#identity
     return members.members.map(({ id }) => id).filter((id) => id !== self)
   }
 }

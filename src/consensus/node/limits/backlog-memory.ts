@@ -1,7 +1,4 @@
-import type { Engine } from '../../../core/engine/engine.ts'
-import type { CoreStatus } from '../../../core/protocol/handle.ts'
-import type { ClusterShares } from '../base/shares.ts'
-import type { TurnPart } from '../base/turn-part.ts'
+import type { MemberParts, TurnPart } from '../base/turn-part.ts'
 import { Throttle } from './throttle.ts'
 import type { WriteLimits } from './write-limits.ts'
 
@@ -19,14 +16,7 @@ const STEP = 1 / 8
 
 const CHECK_MS = 5
 
-export interface BacklogMemoryOptions {
-  readonly core: Pick<CoreStatus, 'backlog' | 'lags'>
-  readonly engine: Pick<Engine, 'bytes'>
-  readonly shares: Pick<ClusterShares, 'backlogBytes'>
-  /** False if the operator has disabled the limit of the backlog. */
-  readonly isLimited: boolean
-  /** The time after which a group that has not been proposed is refused. */
-  readonly queueTimeoutMs: number
+interface BacklogMemoryParts extends MemberParts {
   readonly checkpointer: { hasten(): void } | null
   readonly limits: Pick<WriteLimits, 'maxWriteBytes'>
 }
@@ -41,7 +31,7 @@ export class BacklogMemory implements TurnPart {
   bytes = 0
   /** Whether the batches of clients must wait. */
   isPaused = false
-  readonly #options: BacklogMemoryOptions
+  readonly #member: BacklogMemoryParts
   readonly #throttle: Throttle
   /** The smallest lag of each lagging member since it was last down, by row. */
   #minLags = new Map<number, number>()
@@ -51,11 +41,11 @@ export class BacklogMemory implements TurnPart {
   /** When writes were last not throttled. */
   #freeMs = 0
 
-  constructor(options: BacklogMemoryOptions) {
-    this.#options = options
+  constructor(member: BacklogMemoryParts) {
+    this.#member = member
     this.#throttle = new Throttle({
       get limitBytes() {
-        return STEP * options.shares.backlogBytes
+        return STEP * member.options.shares.backlogBytes
       },
       freeLimits: 1 / STEP,
       graceMs: TRUNCATION_MS,
@@ -68,8 +58,10 @@ export class BacklogMemory implements TurnPart {
 
   /** Whether only a rollover can free the memory in time. */
   get needsRollover(): boolean {
-    const { shares, isLimited } = this.#options
-    return this.#isThrottled || (isLimited && this.#isAnyDown && this.bytes > ROLLOVER * shares.backlogBytes)
+    const { shares, backlogLimitBytes } = this.#member.options
+    return (
+      this.#isThrottled || (backlogLimitBytes !== 0 && this.#isAnyDown && this.bytes > ROLLOVER * shares.backlogBytes)
+    )
   }
 
   get #isThrottled(): boolean {
@@ -79,12 +71,14 @@ export class BacklogMemory implements TurnPart {
   turned(nowMs: number): void {
     if (nowMs < this.#checkMs) return
     this.#checkMs = nowMs + CHECK_MS
-    const { core, engine, shares, isLimited, queueTimeoutMs, checkpointer, limits } = this.#options
+    const { core, checkpointer, limits } = this.#member
+    const { engine, shares, backlogLimitBytes, requestTimeoutMs } = this.#member.options
     this.bytes = engine.bytes + core.backlog.bytes + OPEN_INSTANCE_BYTES * this.#openInstances()
-    if (!isLimited) return
+    if (backlogLimitBytes === 0) return
     this.#throttle.turned(nowMs)
     if (!this.#isThrottled) this.#freeMs = nowMs
     // The groups that were queued before would use up at once what the throttle allows in a long time.
+    const queueTimeoutMs = requestTimeoutMs / 2
     const maxBytes = this.#isThrottled && nowMs - this.#freeMs <= queueTimeoutMs ? 0 : this.#maxWriteBytes
     limits.maxWriteBytes.memory = maxBytes
     this.isPaused = this.#isThrottled ? maxBytes === 0 : this.bytes > shares.backlogBytes
@@ -94,7 +88,7 @@ export class BacklogMemory implements TurnPart {
 
   /** Estimates the most instances that a member has received and not executed: by how many its lag has grown. */
   #openInstances(): number {
-    const { lags } = this.#options.core
+    const { lags } = this.#member.core
     const minLags = new Map<number, number>()
     let most = 0
     for (const { peer, isUp, instances } of lags) {

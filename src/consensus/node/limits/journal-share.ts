@@ -2,8 +2,9 @@ import type { Vector } from '../../../core/engine/engine.ts'
 import type { MemberInfo } from '../../../core/protocol/membership.ts'
 import { Refuses } from '../../../core/protocol/messages.ts'
 import type { Journal } from '../../storage/journal.ts'
-import type { ClusterShares } from '../base/shares.ts'
-import type { PartOptions } from '../base/turn-part.ts'
+import type { MemberParts, PartOptions } from '../base/turn-part.ts'
+import type { MemoryLimit } from './memory-limit.ts'
+import type { WriteLimits } from './write-limits.ts'
 
 /** The fractions of a share from which a backlog throttles large writes, and from which it waits for no transfer. */
 const THROTTLED = 3 / 4
@@ -15,17 +16,17 @@ const THROTTLED_RATE = 1 / 256
 /** A member is late if it has not executed what this replica had executed this long ago. */
 const LATE_MS = 1000
 
-export interface JournalShareOptions extends Pick<PartOptions, 'core' | 'identity'> {
-  readonly journal: Journal
-  readonly shares: Pick<ClusterShares, 'journalMib' | 'journalMibOf'>
-  readonly memoryLimit: { readonly undersized: readonly number[] }
-  readonly writeLimits: { isJournalFull: boolean; isNeededPeerFull: boolean; journalCreditBytes: number }
-  /** False if the operator has disabled rollovers. */
-  readonly mayRollOver: boolean
-  /** Returns the lowest journal value that a learner still needs; infinity if there is none. */
-  readonly neededByLearner: () => number
-  /** Called at each poll while the backlog must be discarded, although that aborts a state transfer. */
-  readonly onOverdue: () => void
+export interface JournalShareParts extends MemberParts {
+  readonly options: PartOptions & {
+    readonly memoryLimit: Pick<MemoryLimit, 'undersized'>
+    readonly listener: {
+      /** Sends the execution to a learner, which needs the journal from `oldestValue` on. Null until one joins. */
+      readonly feed: { readonly oldestValue: number } | null
+      /** Called at each poll while the backlog must be discarded, although that aborts a state transfer. */
+      onOverdue(): void
+    }
+  }
+  readonly limits: Pick<WriteLimits, 'isJournalFull' | 'isNeededPeerFull' | 'journalCreditBytes'>
 }
 
 /**
@@ -46,26 +47,33 @@ export class JournalShare {
   /** The rows of the late members. Few instances may be many bytes, so their number does not show that. */
   late: readonly number[] = []
   isThrottled = false
-  readonly #options: JournalShareOptions
+  readonly #member: JournalShareParts
+  readonly #journal: Journal
   #sample: { readonly executed: Vector; readonly ms: number } = { executed: [], ms: Number.NEGATIVE_INFINITY }
   #polledMs = 0
   /** The smallest share among the undersized members that the quorum needs. */
   #neededBytes = Number.POSITIVE_INFINITY
 
-  constructor(options: JournalShareOptions) {
-    this.#options = options
+  constructor(member: JournalShareParts, journal: Journal) {
+    this.#member = member
+    this.#journal = journal
+  }
+
+  /** The lowest journal value that a learner still needs; infinity if there is none. */
+  get neededByLearner(): number {
+    return this.#member.options.listener.feed?.oldestValue ?? Number.POSITIVE_INFINITY
   }
 
   /** The smallest share among all members, in bytes. */
   smallestBytes(checkpointBytes: number): number {
-    return this.#bytesOf(this.#options.shares.journalMib, checkpointBytes)
+    return this.#bytesOf(this.#member.options.shares.journalMib, checkpointBytes)
   }
 
   /** Called after each trim, so that the share of a member counts again only when its backlog is gone. */
   findLate(nowMs: number): void {
     const { executed, ms } = this.#sample
     if (nowMs < ms + LATE_MS) return
-    const { core } = this.#options
+    const { core } = this.#member
     const late = core.peers.others.filter((peer) => executed.some((slot, row) => slot > (peer.executed[row] as number)))
     this.late = late.map(({ id }) => id)
     this.#sample = { executed: core.executed.vector, ms: nowMs }
@@ -77,11 +85,13 @@ export class JournalShare {
    * @param owedFrom the first journal value that some member has not executed
    */
   poll(nowMs: number, checkpointBytes: number, owedFrom: number): boolean {
-    const { core, identity, journal, shares, memoryLimit, writeLimits, mayRollOver, neededByLearner } = this.#options
-    const [creditBytes, passedMs] = [writeLimits.journalCreditBytes, nowMs - this.#polledMs]
+    const { core, limits } = this.#member
+    const { identity, shares, memoryLimit, backlogLimitBytes, listener } = this.#member.options
+    const journal = this.#journal
+    const [creditBytes, passedMs] = [limits.journalCreditBytes, nowMs - this.#polledMs]
     this.#polledMs = nowMs
-    writeLimits.journalCreditBytes = Number.POSITIVE_INFINITY
-    writeLimits.isJournalFull = writeLimits.isNeededPeerFull = this.isThrottled = false
+    limits.journalCreditBytes = Number.POSITIVE_INFINITY
+    limits.isJournalFull = limits.isNeededPeerFull = this.isThrottled = false
     this.#neededBytes = Number.POSITIVE_INFINITY
     if (memoryLimit.undersized.length > 0) this.#protectNeeded()
     if (journal.bytes <= THROTTLED * this.smallestBytes(checkpointBytes)) return false
@@ -94,26 +104,28 @@ export class JournalShare {
     const shareOf = (some: readonly MemberInfo[]) =>
       this.#bytesOf(Math.min(...[identity, ...some].map(({ id }) => shares.journalMibOf(id))), checkpointBytes)
     const maxBytes = shareOf(isMajority ? healthy : up)
-    writeLimits.isJournalFull = journal.bytes > maxBytes
+    limits.isJournalFull = journal.bytes > maxBytes
 
     const owedBytes = current.length < members.length ? journal.bytesFrom(owedFrom) : 0
-    const learnerBytes = journal.bytesFrom(neededByLearner())
+    const learnerBytes = journal.bytesFrom(this.neededByLearner)
     this.isThrottled = Math.max(owedBytes, learnerBytes) > THROTTLED * maxBytes
     const rate = THROTTLED_RATE * maxBytes
-    if (this.isThrottled) writeLimits.journalCreditBytes = Math.min(creditBytes + (rate * passedMs) / 1000, rate)
-    const owesTooMuch = mayRollOver && isMajority && owedBytes > OVERDUE * shareOf(up)
-    if (owesTooMuch || learnerBytes > OVERDUE * maxBytes) this.#options.onOverdue()
+    if (this.isThrottled) limits.journalCreditBytes = Math.min(creditBytes + (rate * passedMs) / 1000, rate)
+    const owesTooMuch = backlogLimitBytes !== 0 && isMajority && owedBytes > OVERDUE * shareOf(up)
+    if (owesTooMuch || learnerBytes > OVERDUE * maxBytes) listener.onOverdue()
     return journal.bytes > THROTTLED * maxBytes
   }
 
   get #up(): MemberInfo[] {
-    const { core, identity } = this.#options
+    const { core } = this.#member
+    const { identity } = this.#member.options
     return identity.members.members.filter((_, row) => row === core.id || core.peers.alive(row))
   }
 
   /** Applies the shares and the refusals of the undersized members that complete a quorum. */
   #protectNeeded(): void {
-    const { core, identity, shares, memoryLimit, writeLimits } = this.#options
+    const { core, limits } = this.#member
+    const { identity, shares, memoryLimit } = this.#member.options
     const up = this.#up
     const small = up.flatMap((member) => {
       const row = identity.members.members.indexOf(member)
@@ -124,7 +136,7 @@ export class JournalShare {
     small.sort((one, other) => Number(one.refuses) - Number(other.refuses) || other.mib - one.mib)
     const needed = small.slice(0, Math.max(core.quorums.slow - (up.length - small.length), 0))
     this.#neededBytes = Math.min(...needed.map(({ mib }) => mib)) * 2 ** 20
-    writeLimits.isNeededPeerFull = needed.some(({ refuses }) => refuses)
+    limits.isNeededPeerFull = needed.some(({ refuses }) => refuses)
   }
 
   /** A state that exceeds its own share of the disk raises that of the journal, unless that endangers the quorum. */

@@ -1,16 +1,14 @@
-import type { Clock } from '../../base/clock.ts'
+import type { MemberParts } from '../base/turn-part.ts'
+import type { Proposals } from '../clients/writes/proposals.ts'
 
 /** A connection is accepted in one iteration of the event loop, its input is read in the next, and then its end. */
 const QUIET_ITERATIONS = 3
 
-interface DeparturesOptions {
-  readonly clock: Pick<Clock, 'now' | 'soon' | 'accepted'>
-  /** The longest wait for a stream of new connections to end, in ms. */
-  readonly maxMs: number
-  /** Whether anything waits to be proposed. */
-  readonly hasWork: () => boolean
-  /** Schedules a turn. */
-  readonly arm: () => void
+/** The longest wait for a stream of new connections to end, in request timeouts. */
+const MAX_TIMEOUTS = 1 / 4
+
+interface DeparturesParts extends MemberParts {
+  readonly proposals: Pick<Proposals, 'hasWork'>
 }
 
 /**
@@ -18,15 +16,15 @@ interface DeparturesOptions {
  * connections meanwhile. Those clients may have written elsewhere since (architecture.md, Outages).
  */
 export class Departures {
-  readonly #options: DeparturesOptions
+  readonly #member: DeparturesParts
   #waits = 0
   /** When the last gap or its wait ended, in ms. */
   #endedMs = Number.NEGATIVE_INFINITY
   /** Whether proposals have waited, and have had no turn since. */
   #owesTurn = false
 
-  constructor(options: DeparturesOptions) {
-    this.#options = options
+  constructor(member: DeparturesParts) {
+    this.#member = member
   }
 
   /** Whether input that was read at this time, in ms, may have waited through a gap. */
@@ -43,22 +41,23 @@ export class Departures {
 
   /** Called after a gap that work explains. A series of those must not keep writes from ever leaving. */
   afterWork(): void {
-    this.#endedMs = this.#options.clock.now()
+    this.#endedMs = this.#member.options.clock.now()
     if (this.#waits === 0 && !this.#owesTurn) this.afterPause()
   }
 
   /** Called after any other gap. Waits until the accept backlogs are empty, and their input is read. */
   afterPause(): void {
-    const { clock, maxMs, hasWork, arm } = this.#options
-    const untilMs = clock.now() + maxMs
+    const { proposals } = this.#member
+    const { clock, requestTimeoutMs } = this.#member.options
+    const untilMs = clock.now() + MAX_TIMEOUTS * requestTimeoutMs
     const wait = (iterations: number, before: number | undefined): void => {
       const accepted = clock.accepted?.()
       const left = accepted !== before && clock.now() < untilMs ? QUIET_ITERATIONS : iterations
       if (left > 0) return clock.soon(() => wait(left - 1, accepted))
       this.#waits--
       this.#endedMs = clock.now()
-      this.#owesTurn = hasWork()
-      arm()
+      this.#owesTurn = proposals.hasWork
+      this.#member.arm()
     }
     this.#waits++
     // If the caller runs in an I/O callback, no poll precedes the first action.

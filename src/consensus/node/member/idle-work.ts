@@ -1,12 +1,12 @@
 import type { StateMachine } from '../../execution/machine.ts'
-import type { TurnPart } from '../base/turn-part.ts'
+import type { MemberParts, TurnPart } from '../base/turn-part.ts'
 
 /** Lets the state machine finish its maintenance when no more commands arrive, in one step per poll. */
 export class IdleWork implements TurnPart {
   readonly #machine: StateMachine
 
-  constructor(machine: StateMachine) {
-    this.#machine = machine
+  constructor(member: MemberParts) {
+    this.#machine = member.options.machine
   }
 
   get dueMs(): number {

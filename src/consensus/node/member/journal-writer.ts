@@ -1,42 +1,43 @@
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import { encodeRecords } from '../../../core/codec/core.ts'
 import type { Effects } from '../../../core/protocol/effects.ts'
-import type { Membership } from '../../../core/protocol/membership.ts'
 import type { MemberRecord } from '../../../core/protocol/records.ts'
 import type { Journal } from '../../storage/journal.ts'
-import type { PartOptions } from '../base/turn-part.ts'
+import type { MemberParts, PartOptions } from '../base/turn-part.ts'
 
 const CLOSED = new EpaxosError(ErrorCode.closed, 'the replica is closed')
 
-interface JournalWriterOptions extends Pick<PartOptions, 'core' | 'arm'> {
-  readonly members: Membership
-  /** Null for durability "memory": everything counts as durable at once. */
-  readonly journal: Journal | null
+interface JournalWriterParts extends MemberParts {
+  readonly options: PartOptions & {
+    /** Null for durability "memory": everything counts as durable at once. */
+    readonly journal: Journal | null
+  }
 }
 
 /** Appends records to the journal, one value per turn. */
 export class JournalWriter {
-  readonly #options: JournalWriterOptions
+  readonly #member: JournalWriterParts
   /** Rejects the promises that wait for the journal. */
   readonly #waiting = new Set<(error: Error) => void>()
   #closed = false
   /** The bytes appended since the start. */
   bytes = 0
 
-  constructor(options: JournalWriterOptions) {
-    this.#options = options
+  constructor(member: JournalWriterParts) {
+    this.#member = member
   }
 
   /** Whether appends become durable asynchronously. */
   get isSlow(): boolean {
-    return this.#options.journal !== null
+    return this.#member.options.journal !== null
   }
 
   append({ records, number }: Effects): void {
     if (records.length === 0) return
-    const { core, journal, members } = this.#options
+    const { core } = this.#member
+    const { journal, identity } = this.#member.options
     if (journal === null) return core.durable(number)
-    const value = encodeRecords(records, members.clusterVersion)
+    const value = encodeRecords(records, identity.members.clusterVersion)
     this.bytes += value.length
     const appended = journal.append(value)
     if (appended !== number)
@@ -46,9 +47,9 @@ export class JournalWriter {
   /** Writes records about members; resolves with the number of their value when it is durable. */
   write(records: readonly MemberRecord[]): Promise<number> {
     if (this.#closed) return Promise.reject(CLOSED)
-    const { core, arm } = this.#options
+    const { core } = this.#member
     const number = core.journalNow(records)
-    arm()
+    this.#member.arm()
     return new Promise((resolve, reject) => {
       this.#waiting.add(reject)
       core.afterDurable(number, () => {

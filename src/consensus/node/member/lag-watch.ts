@@ -1,8 +1,6 @@
 import type { Vector } from '../../../core/engine/engine.ts'
-import type { CoreStatus } from '../../../core/protocol/handle.ts'
 import { Refuses } from '../../../core/protocol/messages.ts'
-import type { Executor } from '../../execution/executor.ts'
-import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { NoticeExchange } from '../notices/notice-exchange.ts'
 
 /** A ready member that is this far behind gives up its clients. Any other must be within {@link CAUGHT_UP_MS}. */
@@ -45,11 +43,11 @@ export class LagHistory {
   creditMs = MAX_CREDIT_MS
 }
 
-interface LagWatchOptions extends Pick<PartOptions, 'notReady'> {
-  readonly core: Pick<CoreStatus, 'executed' | 'peers' | 'quorums'>
-  readonly executor: Pick<Executor, 'isBehind'>
-  readonly history: LagHistory
-  readonly notices: Pick<NoticeExchange, 'broadcast'>
+interface LagWatchParts extends MemberParts {
+  readonly options: PartOptions & {
+    readonly lagHistory: LagHistory
+    readonly notices: Pick<NoticeExchange, 'broadcast'>
+  }
   readonly outages: { onLag(wasReady: boolean): void }
 }
 
@@ -68,7 +66,7 @@ interface LagWatchOptions extends Pick<PartOptions, 'notReady'> {
 export class LagWatch implements TurnPart {
   isLagging = false
   readonly history: LagHistory
-  readonly #options: LagWatchOptions
+  readonly #member: LagWatchParts
   /** The measurements in progress, oldest first. */
   #goals: Goal[] = []
   /** The result of the last measurement, in ms, and whether the lag had stopped growing. */
@@ -77,9 +75,9 @@ export class LagWatch implements TurnPart {
   #polledMs = 0
   #askedMs = Number.NEGATIVE_INFINITY
 
-  constructor(options: LagWatchOptions) {
-    this.#options = options
-    this.history = options.history
+  constructor(member: LagWatchParts) {
+    this.#member = member
+    this.history = member.options.lagHistory
   }
 
   poll(nowMs: number): void {
@@ -94,7 +92,7 @@ export class LagWatch implements TurnPart {
     }
     this.#polledMs = nowMs
     if (!this.isLagging) history.creditMs = Math.min(history.creditMs + CREDIT_SHARE * passedMs, MAX_CREDIT_MS)
-    if (!this.isLagging && this.#goals.length === 0 && !this.#options.executor.isBehind) return
+    if (!this.isLagging && this.#goals.length === 0 && !this.#member.executor.isBehind) return
     const instances = this.#executedByMajority
     if (instances === undefined) {
       // Without a majority of others to serve the clients, the readiness check decides alone.
@@ -115,19 +113,19 @@ export class LagWatch implements TurnPart {
     history.creditMs -= passedMs
     if (nowMs < this.#askedMs + YIELD_MS / 4) return
     this.#askedMs = nowMs
-    this.#options.notices.broadcast(CATCHING_UP)
+    this.#member.options.notices.broadcast(CATCHING_UP)
   }
 
   /** The instances that a majority of ready members, without this one, has executed; undefined if there is none. */
   get #executedByMajority(): number | undefined {
-    const { peers, quorums } = this.#options.core
+    const { peers, quorums } = this.#member.core
     const ready = peers.others.filter(({ alive, refuses }) => alive && refuses !== Refuses.everything)
     return ready.map(({ executed }) => sumOf(executed)).sort((a, b) => b - a)[quorums.slow - 1]
   }
 
   /** Ends the measurements that are complete, and starts the next. Returns the age of the oldest one, in ms. */
   #measure(instances: number, nowMs: number): number {
-    const { core, executor } = this.#options
+    const { core, executor } = this.#member
     const [oldest] = this.#goals
     const executed = sumOf(core.executed.vector)
     const goals = executor.isBehind ? this.#goals.filter((goal) => executed < goal.instances) : []
@@ -145,7 +143,7 @@ export class LagWatch implements TurnPart {
 
   #beginIfDue(lagMs: number, nowMs: number): void {
     const { history } = this
-    const wasReady = this.#options.notReady() === null
+    const wasReady = this.#member.notReady === null
     if (wasReady && lagMs <= LAG_MS) return
     if (nowMs > history.behindMs + RELAPSE_MS) history.probationMs = 0
     if (wasReady) history.probationMs = Math.min(2 * history.probationMs || FIRST_PROBATION_MS, MAX_PROBATION_MS)
@@ -155,7 +153,7 @@ export class LagWatch implements TurnPart {
     // Only measurements that lie far apart show whether the lag still grows.
     this.#goals.length = 1
     this.isLagging = true
-    this.#options.outages.onLag(wasReady)
+    this.#member.outages.onLag(wasReady)
   }
 }
 

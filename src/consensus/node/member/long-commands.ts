@@ -1,5 +1,4 @@
-import type { CoreHandle } from '../../../core/protocol/handle.ts'
-import type { Clock } from '../../base/clock.ts'
+import type { MemberParts } from '../base/turn-part.ts'
 
 /** Work may take this many times its metered or its CPU time. Beyond that, the process was paused during the work. */
 const MAX_SLOWDOWN = 10
@@ -34,15 +33,9 @@ const LONG_EXECUTION_MS = 10
 /** The notice by which a replica tells its peers that a long command was the reason for its silence. */
 export const WAS_BUSY: Uint8Array = Uint8Array.of(0x42)
 
-interface LongCommandsOptions {
-  readonly clock: Pick<Clock, 'now' | 'cpu' | 'soon'>
-  /** The number of peers that this replica needs for a quorum. */
-  readonly quorumPeers: number
-  readonly core: Pick<CoreHandle, 'isDiskHung' | 'worked'>
+interface LongCommandsParts extends MemberParts {
   /** Postpones all running timeouts by this many ms. */
-  readonly discount: (ms: number) => void
-  /** Schedules a turn. */
-  readonly arm: () => void
+  readonly turns: { discount(ms: number): void }
 }
 
 /**
@@ -74,7 +67,9 @@ export class LongCommands {
   awakeMs = 0
   /** Before this time in ms, {@link wake} would only set {@link awakeMs}, so a caller may do that instead. */
   quietUntilMs = 0
-  readonly #options: LongCommandsOptions
+  readonly #member: LongCommandsParts
+  /** The number of peers that this replica needs for a quorum. */
+  readonly #quorumPeers: number
   /** The time up to here is accounted for, in ms. */
   #accountedMs = 0
   /** When a quorum was last heard, in ms, and the peers that were heard since. */
@@ -95,8 +90,9 @@ export class LongCommands {
   #sampledMs = 0
   #sampledCpuMs = 0
 
-  constructor(options: LongCommandsOptions) {
-    this.#options = options
+  constructor(member: LongCommandsParts) {
+    this.#member = member
+    this.#quorumPeers = member.core.quorums.slow - 1
   }
 
   /** Begins the first gap. */
@@ -120,19 +116,19 @@ export class LongCommands {
 
   /** Discounts a pause that was too short to be an outage, so that the requests in progress can complete. */
   discountPause(ms: number): void {
-    this.#options.discount(ms - Math.min(COUNTED_SHARE * ms, MAX_COUNTED_MS))
+    this.#member.turns.discount(ms - Math.min(COUNTED_SHARE * ms, MAX_COUNTED_MS))
   }
 
   #sample(nowMs: number): void {
     this.#sampledMs = nowMs
     this.quietUntilMs = nowMs + SAMPLE_MS
-    this.#sampledCpuMs = this.#options.clock.cpu?.() ?? 0
+    this.#sampledCpuMs = this.#member.options.clock.cpu?.() ?? 0
   }
 
   /** The longest gap that the CPU time of the current one explains, in ms. */
   get #cpuCreditMs(): number {
     // The sample is a little older than the gap, and the process may have been busy in between.
-    const cpuMs = (this.#options.clock.cpu?.() ?? 0) - this.#sampledCpuMs - (this.awakeMs - this.#sampledMs)
+    const cpuMs = (this.#member.options.clock.cpu?.() ?? 0) - this.#sampledCpuMs - (this.awakeMs - this.#sampledMs)
     return MAX_SLOWDOWN * Math.min(cpuMs, MAX_CPU_MS)
   }
 
@@ -156,7 +152,7 @@ export class LongCommands {
 
   /** Discounts as much of `tookMs` as `creditMs` allows. The rest of the credit is for peers that take longer. */
   #discount(tookMs: number, creditMs: number, nowMs: number): void {
-    const { quorumPeers, core, discount } = this.#options
+    const { core, turns } = this.#member
     const explainedMs = Math.min(Math.max(0, tookMs), creditMs)
     // Only a poll for I/O can end a wait, so only the first command after each counts.
     const isFirst = this.#explainedMs === 0 && !this.isYielding
@@ -166,11 +162,11 @@ export class LongCommands {
     const isLocal = !this.#isExecuting && !this.#hasExecuted
     // The peers may still be executing an earlier command.
     if (isLocal && (this.#isCutOff || core.isDiskHung)) this.discountSilence(nowMs)
-    else discount(explainedMs - countedMs)
+    else turns.discount(explainedMs - countedMs)
     // The core would take the time for a pause, and restart its timers of the peers and the disk.
     if (isLocal && tookMs <= creditMs) core.worked(explainedMs, nowMs)
     this.#accountedMs = nowMs
-    if (quorumPeers === 0) return
+    if (this.#quorumPeers === 0) return
     if (isLocal) return this.#listenForQuorum(nowMs - explainedMs, nowMs)
     this.#quorumMs = nowMs
     this.#heard.clear()
@@ -192,12 +188,12 @@ export class LongCommands {
     this.isYielding = true
     this.#afterPoll(() => {
       this.isYielding = false
-      this.#options.arm()
+      this.#member.arm()
     })
   }
 
   #afterPoll(action: () => void): void {
-    const { clock } = this.#options
+    const { clock } = this.#member.options
     // If the caller runs in an I/O callback, the first action runs before the next poll.
     clock.soon(() => clock.soon(action))
   }
@@ -208,7 +204,7 @@ export class LongCommands {
    * @param work the metered work of the command, in ns
    */
   ended(work: number, startMs: number): void {
-    const nowMs = this.#options.clock.now()
+    const nowMs = this.#member.options.clock.now()
     if (this.#explainedMs === 0) this.#idleMs = Math.max(0, startMs - this.awakeMs)
     this.#discount(nowMs - Math.max(startMs, this.#accountedMs), (MAX_SLOWDOWN * work) / WORK_PER_MS, nowMs)
     this.quietUntilMs = 0
@@ -217,7 +213,7 @@ export class LongCommands {
 
   /** Called for each frame from a peer while {@link awaitsQuorum} is true. */
   heard(peer: number, nowMs: number): void {
-    if (this.#heard.add(peer).size < this.#options.quorumPeers) return
+    if (this.#heard.add(peer).size < this.#quorumPeers) return
     this.discountSilence(nowMs)
     this.#heard.clear()
     this.#quorumMs = nowMs
@@ -229,7 +225,7 @@ export class LongCommands {
   discountSilence(nowMs: number): void {
     if (this.waitsUntilMs === 0) return
     const silentMs = Math.min(nowMs, this.waitsUntilMs) - Math.max(this.#accountedMs, this.#quorumMs + SILENT_MS)
-    if (silentMs > 0) this.#options.discount(silentMs)
+    if (silentMs > 0) this.#member.turns.discount(silentMs)
     this.#accountedMs = nowMs
     if (nowMs >= this.waitsUntilMs) this.waitsUntilMs = 0
   }

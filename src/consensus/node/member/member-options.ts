@@ -1,6 +1,5 @@
 import type { Engine } from '../../../core/engine/engine.ts'
 import type { InstanceView } from '../../../core/protocol/effects.ts'
-import { OPEN_PER_ROW } from '../../../core/protocol/liveness.ts'
 import type { Epochs, Membership } from '../../../core/protocol/membership.ts'
 import type { CheckpointAsk } from '../../../core/protocol/messages.ts'
 import type { MemberRecord } from '../../../core/protocol/records.ts'
@@ -23,7 +22,6 @@ import type { FileWatch } from '../checkpoints/file-watch.ts'
 import type { OpenInitialState } from '../checkpoints/initial-state.ts'
 import type { CheckpointLimits } from '../checkpoints/write-checkpoint.ts'
 import type { AgreedTime } from '../clients/time/agreed-time.ts'
-import { WIDE_WINDOWS } from '../clients/writes/batches/pacer.ts'
 import type { NewerWrites } from '../clients/writes/groups/newer-writes.ts'
 import type { FollowerFeed } from '../followers/follower-feed.ts'
 import type { BootstrapRules } from '../identity/bootstrap-guard.ts'
@@ -60,7 +58,7 @@ export interface NodeOptions {
   /** The time after which a pending command fails with outcome `unknown`. */
   readonly requestTimeoutMs: number
   readonly timing?: Timing
-  /** See {@link WINDOW}, which is the default. */
+  /** How many own unexecuted instances are proposed without pacing; `WINDOW` by default. */
   readonly window?: number
   /** Whether contended keys are steered to one member across regions. */
   readonly forwarding: boolean
@@ -70,7 +68,7 @@ export interface NodeOptions {
   readonly wideAreaMs?: number
   /** See {@link CoreOptions.isThrifty}. */
   readonly isThrifty?: (isFrequent: boolean) => boolean
-  /** A link with this many unsent bytes is behind; {@link BEHIND_BYTES} by default. */
+  /** A link with this many unsent bytes is behind; `BEHIND_BYTES` by default. */
   readonly behindBytes?: number
   /** A larger batch uses the bulk connection of a link; `LARGE_BATCH_BYTES` by default, less in simulations. */
   readonly largeBytes?: number
@@ -119,7 +117,7 @@ export interface MemberOptions extends NodeOptions, SharedParts {
   readonly sessions: SessionRegistry | null
   /** The agreed time of the previous epoch, if that had the same members. */
   readonly time?: AgreedTime | undefined
-  /** See `ReadinessOptions.presumedUntilMs`. */
+  /** Until when the member may serve clients before its readiness check has passed, in ms; minus infinity for never. */
   readonly presumedReadyUntilMs: number
   readonly transport: MemberTransport
   readonly listener: MemberListener
@@ -135,20 +133,6 @@ export interface MemberOptions extends NodeOptions, SharedParts {
    */
   readonly ended: (next: EpochStart) => void
 }
-
-/**
- * The maximum number of own unexecuted instances on a LAN, of free batches and separately of held ones; further
- * commands wait for the next batch (protocol.md §6, bounded tails). Across regions, both share {@link WIDE_WINDOWS}.
- */
-export const WINDOW = 16
-
-// Peers check only `OPEN_PER_ROW` open instances of a row at a time. That must cover every instance that a replica
-// leaves open, even across several restarts.
-if (4 * WIDE_WINDOWS * WINDOW > OPEN_PER_ROW)
-  throw new RangeError('the window must be a quarter of OPEN_PER_ROW or less')
-
-/** A slow network sends this much in a few ms. */
-export const BEHIND_BYTES = 64 << 10
 
 /** An instance, and the location of its batch in the journal. */
 export type JournaledInstance = Pick<InstanceView, 'row' | 'slot' | 'batchNumber' | 'batchIndex'>
@@ -174,6 +158,6 @@ export interface MemberListener {
   asked(peer: number, ask: CheckpointAsk): void
   /** Whether a state transfer is postponing the epoch rollover; see `EpochRollover`. */
   isPostponed(): boolean
-  /** See `JournalShareOptions.onOverdue`. */
+  /** Called while the backlog fills the journal so far that it must be discarded, even during a state transfer. */
   onOverdue(): void
 }

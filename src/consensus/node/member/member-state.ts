@@ -27,7 +27,7 @@ const REASONS: Record<MemberPhase, NotReady | null> = {
   failed: { kind: 'failed', text: 'the replica has failed' },
 }
 
-/** The phase of a member. Only the member changes it; its parts get it read-only. */
+/** The phase of a member. Only the member changes it, except that the watch of the disk sets {@link isSuspended}. */
 export class MemberState {
   phase: MemberPhase = 'replaying'
   /** Whether the phase has turns. It is a field, like {@link notReady}, because every request and frame reads it. */

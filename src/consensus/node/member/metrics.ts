@@ -21,7 +21,7 @@ export function metricsOf(member: Member): MemberMetrics {
   const ready = Number(member.notReady === null)
   const { core, executor, time, proposals, reads, checkpointer, catchUp, space, options } = member
   const { backlogMemory, frames, transfers, steering, lag } = member
-  const { identity, engine, journal, memoryLimit, maxAllowances, shares } = options
+  const { identity, journal, memoryLimit, maxAllowances, shares } = options
   const { fast, slow, recovered, noop, recoveries, falseSuspicions, deferred, drops } = core.counts
   const { reads: readKeys, readsWaited, readsBlocked } = core.counts
   const { complete, partial, repeated, timedOut: timed_out, abandoned, refused } = reads.counts
@@ -69,7 +69,7 @@ export function metricsOf(member: Member): MemberMetrics {
     callsFailed: Object.fromEntries(calls?.failed ?? []),
     callsExceeded: Object.fromEntries(calls?.exceeded ?? []),
     backlogInstances: core.backlog.instances,
-    backlogBytes: backlogBytes(core, engine, checkpointer),
+    backlogBytes: backlogBytes(member),
     peerMemoryBytes:
       backlogMemory.bytes +
       (core.openBatches?.bytes ?? 0) +

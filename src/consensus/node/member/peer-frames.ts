@@ -7,19 +7,24 @@ import { addVote, hasVote, type Votes } from '../../../core/protocol/quorums.ts'
 import { OUTAGE_MS } from '../../../core/protocol/timing.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Transport } from '../../transport/transport.ts'
+import type { ClusterShares } from '../base/shares.ts'
 import type { DropCounter } from './drop-counter.ts'
 import type { Transfers } from './transfers.ts'
 
-export interface PeerFramesOptions {
-  readonly transport: Pick<Transport, 'send' | 'buffered'>
+export interface PeerFramesParts {
+  readonly options: {
+    readonly identity: { readonly members: Membership }
+    readonly transport: Pick<Transport, 'send' | 'buffered'>
+    readonly shares: Pick<ClusterShares, 'linkBytes'>
+    /** A link with this many unsent bytes is behind; {@link BEHIND_BYTES} by default. */
+    readonly behindBytes?: number
+  }
   readonly transfers: Pick<Transfers, 'route' | 'send' | 'bytesInFlight'>
-  readonly members: Membership
-  /** A link with this many unsent bytes is behind. */
-  readonly behindBytes: number
-  /** Returns the unsent bytes above which a link gets no more batches. Default: no limit. */
-  readonly linkBytes?: () => number
   readonly drops: Pick<DropCounter, 'add'>
 }
+
+/** A slow network sends this much in a few ms. */
+export const BEHIND_BYTES = 64 << 10
 
 /** The fraction of a link's memory that its main connection may always use. */
 const MIN_MAIN_SHARE = 1 / 8
@@ -32,7 +37,8 @@ const FRAME_BYTES = 1 << 20
  * row, the transport by id.
  */
 export class PeerFrames {
-  readonly #options: PeerFramesOptions
+  readonly #member: PeerFramesParts
+  readonly #members: Membership
   /** The encoded messages of this turn, by row. */
   readonly #parts: Uint8Array[][]
   /** The size of the messages of this turn, by row. */
@@ -47,18 +53,19 @@ export class PeerFrames {
   /** The messages with a batch that were not sent, because their link was full. */
   omitted = 0
 
-  constructor(options: PeerFramesOptions) {
-    this.#options = options
-    this.#parts = Array.from({ length: options.members.quorums.replicas }, () => [])
+  constructor(member: PeerFramesParts) {
+    this.#member = member
+    this.#members = member.options.identity.members
+    this.#parts = Array.from({ length: this.#members.quorums.replicas }, () => [])
     this.#partBytes = this.#parts.map(() => 0)
     this.#bytesSinceBatch = this.#parts.map(() => Number.POSITIVE_INFINITY)
   }
 
   /** The peers whose links have a large send queue. */
   get behind(): Votes {
-    const { transport, members, behindBytes } = this.#options
+    const { transport, behindBytes = BEHIND_BYTES } = this.#member.options
     let rows = 0
-    for (const [row, { id }] of members.members.entries()) {
+    for (const [row, { id }] of this.#members.members.entries()) {
       if (transport.buffered(id) > behindBytes) rows = addVote(rows, row)
     }
     return rows
@@ -67,13 +74,14 @@ export class PeerFrames {
   /** The bytes that are queued for all peers. A frame counts for each of its receivers. */
   get queuedBytes(): number {
     return this.#parts.reduce(
-      (sum, _, row) => sum + this.unsentBytes(row) + this.#options.transfers.bytesInFlight(row),
+      (sum, _, row) => sum + this.unsentBytes(row) + this.#member.transfers.bytesInFlight(row),
       0,
     )
   }
 
+  /** The unsent bytes above which a link gets no more batches. */
   get #linkBytes(): number {
-    return this.#options.linkBytes?.() ?? Number.POSITIVE_INFINITY
+    return this.#member.options.shares.linkBytes(this.#parts.length)
   }
 
   /**
@@ -119,7 +127,7 @@ export class PeerFrames {
     let last: AnyMessage | null = null
     let bytes: Uint8Array | null = null
     for (const { to, message: given } of messages) {
-      const message = isInstanceMessage(given) ? this.#options.transfers.route(to, given, this.#bulkRoomBytes) : given
+      const message = isInstanceMessage(given) ? this.#member.transfers.route(to, given, this.#bulkRoomBytes) : given
       if (message === null) continue
       if (message.type === MessageType.heartbeat && hasVote(this.#awaited & ~this.#linked, to)) continue
       if (message.type === MessageType.batchFootprint && this.unsentBytes(to) > this.#mainRoomBytes(to)) continue
@@ -141,34 +149,34 @@ export class PeerFrames {
   /** Both connections of a link share its memory, but large batches cannot lock the others out. */
   #mainRoomBytes(to: number): number {
     const linkBytes = this.#linkBytes
-    return Math.max(linkBytes - this.#options.transfers.bytesInFlight(to), linkBytes * MIN_MAIN_SHARE)
+    return Math.max(linkBytes - this.#member.transfers.bytesInFlight(to), linkBytes * MIN_MAIN_SHARE)
   }
 
   readonly #bulkRoomBytes = (to: number): number => this.#linkBytes - this.unsentBytes(to)
 
   /** The bytes queued for a peer, on its main connection and for the next {@link send}. */
   unsentBytes(to: number): number {
-    const { transport, members } = this.#options
-    return transport.buffered((members.members[to] as MemberInfo).id) + (this.#partBytes[to] as number)
+    const { transport } = this.#member.options
+    return transport.buffered((this.#members.members[to] as MemberInfo).id) + (this.#partBytes[to] as number)
   }
 
   /** Sends the frames. Identical frames for several peers, as is usual for a proposer, are copied and sealed once. */
   send(): void {
-    const { transport, members } = this.#options
+    const { transport } = this.#member.options
     let last: Uint8Array[] = []
     let frames: Uint8Array[] = []
     if (this.#awaited !== 0) this.#reviewKept()
     for (let row = 0; row < this.#parts.length; row++) {
       const parts = this.#parts[row] as Uint8Array[]
       if (parts.length === 0 || (this.#awaited !== 0 && hasVote(this.#awaited, row))) continue
-      if (!areSame(parts, last)) frames = sealedFrames(parts, members.epoch, FRAME_BYTES)
+      if (!areSame(parts, last)) frames = sealedFrames(parts, this.#members.epoch, FRAME_BYTES)
       last = parts
-      const { id } = members.members[row] as MemberInfo
+      const { id } = this.#members.members[row] as MemberInfo
       for (const frame of frames) transport.send(id, frame)
       this.#parts[row] = []
       this.#partBytes[row] = 0
     }
-    this.#options.transfers.send()
+    this.#member.transfers.send()
   }
 
   /**
@@ -177,19 +185,19 @@ export class PeerFrames {
    * help. A frame of another epoch is ignored, because its rows refer to other members.
    */
   receive(from: number, bytes: Uint8Array, receive: (row: number, message: AnyMessage) => void): boolean {
-    const { members, drops } = this.#options
-    const row = rowOf(members, from)
+    const { drops } = this.#member
+    const row = rowOf(this.#members, from)
     const frame = unsealed(bytes)
     if (frame === null) {
       drops.add('corrupt', `corrupt frame from replica ${from}`)
       return false
     }
-    if (frame.epoch !== members.epoch) {
-      drops.add('epoch', `from replica ${from}: a frame of epoch ${frame.epoch} in epoch ${members.epoch}`)
+    if (frame.epoch !== this.#members.epoch) {
+      drops.add('epoch', `from replica ${from}: a frame of epoch ${frame.epoch} in epoch ${this.#members.epoch}`)
       return true
     }
     try {
-      decodeFrame(frame.content, members, (message) => receive(row, message))
+      decodeFrame(frame.content, this.#members, (message) => receive(row, message))
     } catch (error) {
       if (!isForeign(error)) throw error
       drops.add('malformed', `from replica ${from}: ${error.message}`)

@@ -39,16 +39,15 @@ interface ReceivingParts {
   readonly watches: Pick<Watches, 'keep'>
   readonly drops: Pick<DropCounter, 'add'>
   readonly catchUp: Pick<CatchUp, 'down' | 'receive'> | null
+  readonly turns: Pick<Turns, 'arm' | 'react' | 'yieldUntil'>
 }
 
 /** Passes the links, frames and notices of the peers of one epoch to the parts of a member. Peers are given by id. */
 export class PeerInput {
   readonly #member: ReceivingParts
-  readonly #turns: Turns
 
-  constructor(member: ReceivingParts, turns: Turns) {
+  constructor(member: ReceivingParts) {
     this.#member = member
-    this.#turns = turns
   }
 
   /** Called when a peer of this epoch has connected. */
@@ -61,7 +60,7 @@ export class PeerInput {
     transfers.reset(row)
     time.linked(row)
     options.notices.linked(row, true)
-    this.#turns.arm()
+    this.#member.turns.arm()
   }
 
   linkDown(peer: number): void {
@@ -73,7 +72,7 @@ export class PeerInput {
     time.lost(row)
     options.notices.linked(row, false)
     catchUp?.down(row)
-    this.#turns.arm()
+    this.#member.turns.arm()
   }
 
   /** A piece of a frame is a sign of life: the peer's heartbeats may be queued behind that frame, or be lost. */
@@ -94,7 +93,7 @@ export class PeerInput {
     if (longCommands.awaitsQuorum) longCommands.heard(from, nowMs)
     core.advance(nowMs)
     if (!frames.receive(from, bytes, (row, message) => this.#handleMessage(row, message))) return false
-    this.#turns.react(nowMs)
+    this.#member.turns.react(nowMs)
     return true
   }
 
@@ -110,7 +109,7 @@ export class PeerInput {
     if (message.type === MessageType.batchFootprint) return core.learnFootprint(message)
     if (message.type === MessageType.batchMissing) return transfers.onMissing(row, message)
     // Anything that this message produces for clients is sent at the end of a turn.
-    this.#turns.arm()
+    this.#member.turns.arm()
     if (isNoticeMessage(message)) options.notices.receive(row, message)
     else if (message.type === MessageType.forward) {
       if (core.peers.of(row).outageMs > 0) return
@@ -127,7 +126,7 @@ export class PeerInput {
     const { identity, clock, listeners } = options
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return watches.keep()
     const isCatchingUp = equalBytes(bytes, 0, bytes.length, CATCHING_UP, 0, CATCHING_UP.length)
-    if (isCatchingUp) return this.#turns.yieldUntil(clock.now() + YIELD_MS - ageMs)
+    if (isCatchingUp) return this.#member.turns.yieldUntil(clock.now() + YIELD_MS - ageMs)
     // The silence says nothing about the peer's usual turns, so it must not slow down the detection of its next one.
     const wasBusy = equalBytes(bytes, 0, bytes.length, WAS_BUSY, 0, WAS_BUSY.length)
     if (wasBusy) return core.peers.onWasBusy(rowOf(identity.members, from))

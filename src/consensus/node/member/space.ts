@@ -1,7 +1,11 @@
 import type { Metrics } from '../../metrics/metrics.ts'
-import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { Checkpointer } from '../checkpoints/checkpointer.ts'
+import type { FileWatch } from '../checkpoints/file-watch.ts'
+import type { WriteLimits } from '../limits/write-limits.ts'
 import { NEARLY_FULL } from '../limits/write-limits.ts'
 import type { JournalWriter } from './journal-writer.ts'
+import type { MemberState } from './member-state.ts'
 
 /** The free space of a disk. Implementations: the real one in storage/space.ts, and the simulator's. */
 export interface Space {
@@ -17,14 +21,13 @@ export interface Space {
   readonly fullBytes: number
 }
 
-export interface SpaceWatchOptions extends PartOptions {
-  readonly space: Space
+export interface SpaceWatchParts extends MemberParts {
+  readonly options: PartOptions & { readonly fileWatch: Pick<FileWatch, 'check'> | null }
+  readonly state: Pick<MemberState, 'isSuspended'>
   /** Space is checked less often while little is written. */
   readonly journal: Pick<JournalWriter, 'bytes'>
-  /** Called with each check, to look for deleted files in the background. */
-  readonly checkFiles: () => void
-  /** Called when the state changes: whether writes are refused, and whether the replica is suspended. */
-  readonly changed: (nearlyFull: boolean, full: boolean) => void
+  readonly limits: Pick<WriteLimits, 'onlyReads'>
+  readonly checkpointer: Pick<Checkpointer, 'stop'> | null
 }
 
 /** The check intervals are short enough that the reserve cannot fill up between two checks. */
@@ -43,7 +46,8 @@ const IDLE_CHECK_MS = 2000
  * If the directory is deleted, the replica stops, because further writes must not be reported as durable.
  */
 export class SpaceWatch implements TurnPart {
-  readonly #options: SpaceWatchOptions
+  readonly #member: SpaceWatchParts
+  readonly #space: Space
   #freeBytes = 0
   #nearlyFull = false
   #full = false
@@ -55,8 +59,9 @@ export class SpaceWatch implements TurnPart {
   /** Null before the first check and after {@link stop}. */
   #stop: (() => void) | null = null
 
-  constructor(options: SpaceWatchOptions) {
-    this.#options = options
+  constructor(member: SpaceWatchParts, space: Space) {
+    this.#member = member
+    this.#space = space
   }
 
   /** Runs the first check and starts the timer. Rejects if the directory is lost. */
@@ -75,10 +80,10 @@ export class SpaceWatch implements TurnPart {
 
   get #pauseMs(): number {
     if (this.#nearlyFull) return LOW_SPACE_CHECK_MS
-    const { journal, space } = this.#options
+    const { journal } = this.#member
     const bytes = journal.bytes - this.#writtenBytes
     if (bytes === 0) return IDLE_CHECK_MS
-    return bytes < SLOW_PART * space.fullBytes ? SLOW_CHECK_MS : CHECK_MS
+    return bytes < SLOW_PART * this.#space.fullBytes ? SLOW_CHECK_MS : CHECK_MS
   }
 
   #adjust(): void {
@@ -88,7 +93,7 @@ export class SpaceWatch implements TurnPart {
   #checkEvery(ms: number): void {
     this.#stop?.()
     this.#everyMs = ms
-    this.#stop = this.#options.clock.every(ms, () => this.#beginCheck())
+    this.#stop = this.#member.options.clock.every(ms, () => this.#beginCheck())
   }
 
   #beginCheck(): void {
@@ -96,7 +101,7 @@ export class SpaceWatch implements TurnPart {
     if (this.#isChecking) return
     this.#isChecking = true
     this.#check()
-      .catch((error) => this.#options.failed(error as Error))
+      .catch((error) => this.#member.fail(error as Error))
       .finally(() => {
         this.#isChecking = false
         if (this.#stop !== null) this.#adjust()
@@ -114,22 +119,24 @@ export class SpaceWatch implements TurnPart {
 
   /** Whether this many bytes could be written now without suspending the replica. */
   has(bytes: number): boolean {
-    return this.#freeBytes - bytes >= this.#options.space.fullBytes
+    return this.#freeBytes - bytes >= this.#space.fullBytes
   }
 
   async #check(): Promise<void> {
-    const { space, clock, logger, journal, checkFiles, changed } = this.#options
-    checkFiles()
+    const { state, journal, limits, checkpointer } = this.#member
+    const { clock, logger, fileWatch } = this.#member.options
+    // This looks for deleted files in the background.
+    fileWatch?.check()
     this.#writtenBytes = journal.bytes
     this.#checkedMs = clock.now()
-    const free = await space.free()
+    const free = await this.#space.free()
     this.#freeBytes = free
-    const nearlyFull = free < space.nearlyFullBytes
-    const full = nearlyFull && (this.#full || free < space.fullBytes)
+    const nearlyFull = free < this.#space.nearlyFullBytes
+    const full = nearlyFull && (this.#full || free < this.#space.fullBytes)
     if (nearlyFull === this.#nearlyFull && full === this.#full) return
     if (nearlyFull && !this.#nearlyFull) logger.warn({ free }, NEARLY_FULL)
     if (full && !this.#full) {
-      const { noSpace = null } = space
+      const { noSpace = null } = this.#space
       logger.error(
         { free, ...(noSpace !== null && { noSpace }) },
         'disk full; suspending the replica until space is freed',
@@ -138,6 +145,9 @@ export class SpaceWatch implements TurnPart {
     if (!nearlyFull) logger.warn({ free }, 'disk space recovered')
     this.#nearlyFull = nearlyFull
     this.#full = full
-    changed(nearlyFull, full)
+    limits.onlyReads = nearlyFull
+    if (full) checkpointer?.stop()
+    state.isSuspended = full
+    if (!full) this.#member.arm()
   }
 }

@@ -10,11 +10,13 @@ import {
   batchBytes,
   CommandKind,
   type InstanceMessage,
+  LARGE_BATCH_BYTES,
   MessageType,
   type TransferMessage,
 } from '../../../core/protocol/messages.ts'
 import { MAX_TRANSFER_MS } from '../../../core/protocol/timing.ts'
 import type { MemberTransport } from '../../transport/transport.ts'
+import type { MemberParts } from '../base/turn-part.ts'
 
 /** Stands for the batch that the receiver already has, in a message that requires one. */
 const ELIDED: Batch = { footprint: Uint32Array.of(0), commands: Uint8Array.of(0) }
@@ -26,16 +28,19 @@ export function isElided({ commands }: Batch): boolean {
 
 type BatchMessage = Extract<InstanceMessage, { readonly batch: Batch | null }>
 
-export interface TransfersOptions {
-  readonly transport: Pick<MemberTransport, 'sendBulk' | 'bulkInFlight'>
-  readonly members: Membership
+interface TransfersParts extends Pick<MemberParts, 'arm'> {
+  readonly options: {
+    readonly identity: { readonly members: Membership }
+    readonly transport: Pick<MemberTransport, 'sendBulk' | 'bulkInFlight'>
+    /** A batch above this size is large; {@link LARGE_BATCH_BYTES} by default. */
+    readonly largeBytes?: number
+  }
   readonly core: Pick<
     CoreHandle,
     'nowMs' | 'instance' | 'isTruncated' | 'knownBatch' | 'receive' | 'learnFootprint' | 'peers'
   >
-  /** A batch above this size is large. */
-  readonly largeBytes: number
-  readonly sendOnMain: (row: number, message: TransferMessage) => void
+  /** Sends on the main connections. */
+  readonly frames: { add(messages: readonly { readonly to: number; readonly message: TransferMessage }[]): void }
 }
 
 /** What this replica knows about one large batch at one peer. */
@@ -81,19 +86,23 @@ class PeerTransfers {
 export class Transfers {
   /** The messages with a large batch that were not sent, because their link was full. */
   omitted = 0
-  readonly #options: TransfersOptions
+  readonly #member: TransfersParts
+  readonly #members: Membership
+  readonly #largeBytes: number
   readonly #peers: PeerTransfers[]
   /** The last message of this turn and its frame, because the next peer usually gets the same. */
   #last: { readonly message: InstanceMessage; readonly frame: Uint8Array } | null = null
 
-  constructor(options: TransfersOptions) {
-    this.#options = options
-    this.#peers = options.members.members.map(() => new PeerTransfers())
+  constructor(member: TransfersParts) {
+    this.#member = member
+    this.#members = member.options.identity.members
+    this.#largeBytes = member.options.largeBytes ?? LARGE_BATCH_BYTES
+    this.#peers = this.#members.members.map(() => new PeerTransfers())
   }
 
   /** The bytes for a peer that are not known to have arrived. */
   bytesInFlight(to: number): number {
-    return this.#options.transport.bulkInFlight(this.#idOf(to)) + this.#of(to).frameBytes
+    return this.#member.options.transport.bulkInFlight(this.#idOf(to)) + this.#of(to).frameBytes
   }
 
   /**
@@ -125,7 +134,7 @@ export class Transfers {
     if (this.#last === null) return
     this.#last = null
     for (const [row, peer] of this.#peers.entries()) {
-      for (const frame of peer.frames) this.#options.transport.sendBulk(this.#idOf(row), frame)
+      for (const frame of peer.frames) this.#member.options.transport.sendBulk(this.#idOf(row), frame)
       peer.frames = []
       peer.frameBytes = 0
     }
@@ -133,7 +142,7 @@ export class Transfers {
 
   /** Passes a peer's message to the core, with its batch if that was elided. Reports a batch that is missing here. */
   receive(from: number, message: InstanceMessage): void {
-    const { core } = this.#options
+    const { core } = this.#member
     if (!('batch' in message)) return core.receive(from, message)
     const { epoch, row, slot, batch } = message
     if (batch === null) {
@@ -170,7 +179,7 @@ export class Transfers {
    * fast link there are hardly any. Discards the transfers of instances that their receivers have committed.
    */
   announce(to: number): InstanceId[] {
-    const { core } = this.#options
+    const { core } = this.#member
     const awaited = new Map<string, InstanceId>()
     for (const [receiver, peer] of this.#peers.entries()) {
       const { byInstance } = peer
@@ -195,7 +204,7 @@ export class Transfers {
 
   #noteArrivals(to: number): void {
     const peer = this.#of(to)
-    const { nowMs } = this.#options.core
+    const { nowMs } = this.#member.core
     const arrived = peer.offset - this.bytesInFlight(to)
     if (arrived <= peer.arrived) return
     if (nowMs >= peer.headSinceMs + peer.maxWaitMs) peer.maxWaitMs *= 2
@@ -206,7 +215,7 @@ export class Transfers {
   #omit(to: number, message: BatchMessage): void {
     this.omitted++
     const early = earlyFootprintOf(message)
-    if (early !== null) this.#options.sendOnMain(to, early)
+    if (early !== null) this.#sendOnMain(to, early)
   }
 
   #start(to: number, message: BatchMessage): void {
@@ -214,8 +223,13 @@ export class Transfers {
     transfer.footprint = earlyFootprintOf(message)
   }
 
+  #sendOnMain(to: number, message: TransferMessage): void {
+    this.#member.frames.add([{ to, message }])
+    this.#member.arm()
+  }
+
   #sendFootprint(to: number, transfer: Transfer): void {
-    if (transfer.footprint !== null) this.#options.sendOnMain(to, transfer.footprint)
+    if (transfer.footprint !== null) this.#sendOnMain(to, transfer.footprint)
     transfer.footprint = null
   }
 
@@ -224,14 +238,14 @@ export class Transfers {
     const isKnown = this.#of(from).byInstance.get(keyOf(message))?.isHeld ?? from === message.row
     if (!isKnown) this.#remember(from, message, true)
     const early = this.#reportIfMissing(from, message) ? earlyFootprintOf(message) : null
-    if (early !== null) this.#options.core.learnFootprint(early)
+    if (early !== null) this.#member.core.learnFootprint(early)
   }
 
   /** Returns whether the batch is missing. */
   #reportIfMissing(to: number, { epoch, row, slot }: InstanceMessage): boolean {
-    const { core, sendOnMain } = this.#options
+    const { core } = this.#member
     if (core.instance(row, slot)?.known === true || this.#isDecided({ row, slot })) return false
-    sendOnMain(to, { type: MessageType.batchMissing, epoch, row, slot })
+    this.#sendOnMain(to, { type: MessageType.batchMissing, epoch, row, slot })
     return true
   }
 
@@ -239,7 +253,7 @@ export class Transfers {
     const { byInstance } = this.#of(peer)
     const key = keyOf({ row, slot })
     byInstance.delete(key)
-    const transfer = { row, slot, isHeld, startMs: this.#options.core.nowMs, batchEnd: end, end, footprint: null }
+    const transfer = { row, slot, isHeld, startMs: this.#member.core.nowMs, batchEnd: end, end, footprint: null }
     byInstance.set(key, transfer)
     if (byInstance.size > MAX_TRANSFERS) byInstance.delete(byInstance.keys().next().value as string)
     return transfer
@@ -247,10 +261,9 @@ export class Transfers {
 
   /** Adds a frame to those of this turn, and returns the offset of its end. */
   #queue(peer: PeerTransfers, message: InstanceMessage): number {
-    if (this.#last?.message !== message)
-      this.#last = { message, frame: encodeSealed(message, this.#options.members.epoch) }
+    if (this.#last?.message !== message) this.#last = { message, frame: encodeSealed(message, this.#members.epoch) }
     const { frame } = this.#last
-    if (peer.arrived === peer.offset) peer.headSinceMs = this.#options.core.nowMs
+    if (peer.arrived === peer.offset) peer.headSinceMs = this.#member.core.nowMs
     peer.frames.push(frame)
     peer.frameBytes += frame.length
     peer.offset += frame.length
@@ -262,11 +275,11 @@ export class Transfers {
   }
 
   #isLarge(message: InstanceMessage): boolean {
-    return 'batch' in message && message.batch !== null && batchBytes(message.batch) > this.#options.largeBytes
+    return 'batch' in message && message.batch !== null && batchBytes(message.batch) > this.#largeBytes
   }
 
   #isDecided({ row, slot }: InstanceId): boolean {
-    const { core } = this.#options
+    const { core } = this.#member
     return core.isTruncated(row, slot) || core.instance(row, slot)?.committed === true
   }
 
@@ -275,7 +288,7 @@ export class Transfers {
   }
 
   #idOf(row: number): number {
-    return (this.#options.members.members[row] as MemberInfo).id
+    return (this.#members.members[row] as MemberInfo).id
   }
 }
 

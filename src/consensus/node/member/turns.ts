@@ -343,6 +343,12 @@ export class Turns {
     this.turned()
   }
 
+  /** Postpones the timeouts of the core and of all parts by this many ms. */
+  discount(ms: number): void {
+    this.#member.core.discount(ms, this.#clock.now())
+    for (const part of this.#parts) part.discount?.(ms)
+  }
+
   /** Lets the parts produce their responses, and the servers flush them. */
   turned(): void {
     const nowMs = this.#clock.now()

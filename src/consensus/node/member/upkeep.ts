@@ -1,30 +1,33 @@
 import { FootprintBuilder, hashed, hashNamespace } from '../../../core/engine/footprint.ts'
 import { encodeGroup } from '../../execution/groups.ts'
 import { prepareGroup } from '../../execution/prepare-group.ts'
-import type { PartOptions, TurnPart } from '../base/turn-part.ts'
+import type { MemberParts, TurnPart } from '../base/turn-part.ts'
+import type { Expiries } from '../clients/time/expiries.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
 
 /** An instance is stalled if its commit takes this much longer than two round trips, in ms. */
 const STALLED_MS = 25
 
-interface UpkeepOptions extends Pick<PartOptions, 'core' | 'machine' | 'time' | 'notReady'> {
+interface UpkeepParts extends MemberParts {
+  readonly expiries: Pick<Expiries, 'stampTime'>
   readonly proposals: Pick<Proposals, 'submitOwn'>
 }
 
 /** Proposes the state machine's own commands (`Bookkeeping.upkeep`), one at a time. */
 export class Upkeep implements TurnPart {
-  readonly #options: UpkeepOptions
+  readonly #member: UpkeepParts
   #isRunning = false
 
-  constructor(options: UpkeepOptions) {
-    this.#options = options
+  constructor(member: UpkeepParts) {
+    this.#member = member
   }
 
   poll(nowMs: number): void {
-    const { machine, time, notReady, proposals } = this.#options
+    const { expiries, proposals } = this.#member
+    const { machine } = this.#member.options
     if (this.#isRunning) return
-    const own = machine.keyspace?.bookkeeping?.upkeep(nowMs, time, this.#isStalled) ?? null
-    if (own === null || notReady() !== null) return
+    const own = machine.keyspace?.bookkeeping?.upkeep(nowMs, expiries.stampTime, this.#isStalled) ?? null
+    if (own === null || this.#member.notReady !== null) return
     const keys = new FootprintBuilder()
     const commands = encodeGroup(Array.isArray(own) ? own : [own.command])
     if (Array.isArray(own)) prepareGroup(commands, machine, keys)
@@ -40,7 +43,7 @@ export class Upkeep implements TurnPart {
   }
 
   readonly #isStalled = (): boolean => {
-    const { oldestUncommittedMs, peers } = this.#options.core
+    const { oldestUncommittedMs, peers } = this.#member.core
     return oldestUncommittedMs > 2 * peers.farthestMs + STALLED_MS
   }
 }

@@ -34,18 +34,30 @@ export interface NoticeExchangeOptions {
 
 /** What the exchange needs from the member of the current epoch. */
 export interface NoticeHost {
-  readonly id: number
-  readonly members: Membership
+  readonly options: { readonly identity: { readonly id: number; readonly members: Membership } }
   /** The outgoing frames. Peers are given by row. */
   readonly frames: {
     add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void
     send(): void
     unsentBytes(to: number): number
   }
-  /** Returns the number of this process among the starts of its data directory; null while nothing may be sent. */
-  readonly start: () => number | null
-  readonly arm: () => void
-  readonly deliver: BroadcastListener
+  readonly incarnations: {
+    readonly bootstrapped: boolean
+    /** `start.number` counts the starts of the data directory. */
+    readonly handshakeState: { readonly start: { readonly number: number } }
+  }
+  /** Gets the notices of the other members. */
+  readonly peerInput: { onNotice: BroadcastListener }
+  /** Schedules a turn. */
+  arm(): void
+}
+
+/**
+ * The number of the latest start of the host's data directory; null while nothing may be sent. A peer takes any frame
+ * as proof that its sender has completed the bootstrap.
+ */
+function startOf(host: NoticeHost | null): number | null {
+  return host?.incarnations.bootstrapped === true ? host.incarnations.handshakeState.start.number : null
 }
 
 /** The state of the exchange with one peer. */
@@ -118,11 +130,11 @@ export class NoticeExchange implements TurnPart {
   /** Continues in a new epoch, in which no peer is connected yet. */
   attach(host: NoticeHost): void {
     const { clock, lost } = this.#options
-    const { members } = host
+    const { id: self, members } = host.options.identity
     this.#host = host
     this.hasWork = true
     this.#peers.clear()
-    for (const [row, { id }] of members.members.entries()) if (id !== host.id) this.#peers.set(row, new Peer(id, row))
+    for (const [row, { id }] of members.members.entries()) if (id !== self) this.#peers.set(row, new Peer(id, row))
     if (this.#own.start === 0) {
       this.#sinceMs = clock.now()
       // This replica has just joined, and so has missed all earlier notices of the others.
@@ -147,13 +159,15 @@ export class NoticeExchange implements TurnPart {
   /** The last notice that this process has broadcast; null if it has none, or may not send yet. */
   get last(): NoticeId | null {
     const { start, last } = this.#own
-    return start === 0 || last === 0 ? null : { origin: (this.#host as NoticeHost).id, start, number: last }
+    return start === 0 || last === 0
+      ? null
+      : { origin: (this.#host as NoticeHost).options.identity.id, start, number: last }
   }
 
   /** Whether a notice will not be delivered here any more: it was delivered, is lost, or is this member's own. */
   has({ origin, start, number }: NoticeId): boolean {
-    const host = this.#host
-    if (host === null || origin === host.id || rowOf(host.members, origin) < 0) return true
+    const identity = this.#host?.options.identity
+    if (identity === undefined || origin === identity.id || rowOf(identity.members, origin) < 0) return true
     const log = this.#logs.get(origin)
     return log !== undefined && (log.start === start ? log.last >= number : log.start > start)
   }
@@ -165,7 +179,7 @@ export class NoticeExchange implements TurnPart {
 
   /** Announces that this process broadcasts nothing more, so that its restart or removal is not reported as a loss. */
   end(): void {
-    const start = this.#host?.start() ?? null
+    const start = startOf(this.#host)
     if (start === null) return
     this.#own.nextStart = start + 1
     for (const peer of this.#peers.values()) peer.nextRequestMs = 0
@@ -200,12 +214,12 @@ export class NoticeExchange implements TurnPart {
   /** Sends notices and statuses, when everything else of the turn has been sent. */
   background(): void {
     const host = this.#host
-    const start = host?.start() ?? null
+    const start = startOf(host)
     if (host === null || start === null) return
     const nowMs = this.#options.clock.now()
     if (this.#own.start === 0) {
       this.#own.start = start
-      this.#logs.set(host.id, this.#own)
+      this.#logs.set(host.options.identity.id, this.#own)
       this.#sendsSinceMs = nowMs
     }
     this.hasWork = false
@@ -228,7 +242,7 @@ export class NoticeExchange implements TurnPart {
 
   /** Returns the log of another member's process, which replaces that of an earlier one; null if it is outdated. */
   #logOf(origin: number, start: number): NoticeLog | null {
-    const { id, members } = this.#host as NoticeHost
+    const { id, members } = (this.#host as NoticeHost).options.identity
     if (origin === id || rowOf(members, origin) < 0) return null
     const known = this.#logs.get(origin)
     if (known !== undefined && start <= known.start) return start === known.start ? known : null
@@ -247,7 +261,7 @@ export class NoticeExchange implements TurnPart {
     if (number !== log.last + 1) return
     log.append(bytes, nowMs - ageMs)
     log.availableMs = nowMs
-    if (nowMs - ageMs >= this.#sinceMs) this.#host?.deliver(origin, bytes, ageMs)
+    if (nowMs - ageMs >= this.#sinceMs) this.#host?.peerInput.onNotice(origin, bytes, ageMs)
     this.#evict()
   }
 
@@ -288,7 +302,8 @@ export class NoticeExchange implements TurnPart {
   }
 
   /** Sends a log to the peers that get it from this replica, as far as their links have room. */
-  #sendNotices({ id, members, frames }: NoticeHost, origin: number, log: NoticeLog, nowMs: number): void {
+  #sendNotices({ options, frames }: NoticeHost, origin: number, log: NoticeLog, nowMs: number): void {
+    const { id, members } = options.identity
     if (log.dropped === log.last) return
     // Notices leave half of a link's queue to the batches.
     const maxBytes = Math.min(this.#options.shares.linkBytes(members.members.length) / 2, MAX_UNSENT_BYTES)
@@ -313,7 +328,8 @@ export class NoticeExchange implements TurnPart {
   }
 
   /** Responds to the peer's request, and requests its status if it may lack something. */
-  #sendStatus({ members, frames }: NoticeHost, peer: Peer, nowMs: number): void {
+  #sendStatus({ options, frames }: NoticeHost, peer: Peer, nowMs: number): void {
+    const { members } = options.identity
     const logs = [...this.#logs]
     let request = 0
     if (logs.some(([origin, log]) => origin !== peer.id && log.isAheadOf(peer.positions.get(origin)))) {

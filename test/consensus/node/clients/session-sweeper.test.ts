@@ -3,6 +3,7 @@ import type { SessionRegistry } from '../../../../src/consensus/execution/sessio
 import { SESSION_LIMITS, type SessionKind } from '../../../../src/consensus/execution/sweep.ts'
 import { Sweeper } from '../../../../src/consensus/node/clients/session-sweeper.ts'
 import { WriteLimits } from '../../../../src/consensus/node/limits/write-limits.ts'
+import { MIN_CLUSTER_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import { suite } from '../../../support/suite.ts'
 
 const test = suite('sweeps of the sessions')
@@ -15,10 +16,13 @@ test('a registry that is full right after a sweep is swept again at once, and th
   const sessions = { generation: 0, ticks: 0, size: 0, limits: SESSION_LIMITS, keptBy }
   const sweeper = new Sweeper({
     sessions: sessions as unknown as SessionRegistry,
-    ttlMs: 1e9,
-    notReady: () => null,
+    options: {
+      identity: { members: { epoch: 0, isReadOnly: false, clusterVersion: MIN_CLUSTER_VERSION } },
+      shares: { sessionBytes: Number.POSITIVE_INFINITY },
+      sessionTtlMs: 1e9,
+    },
+    notReady: null,
     core: { id: 0 },
-    identity: { members: { epoch: 0, isReadOnly: false } },
     limits: new WriteLimits(sessions as unknown as SessionRegistry, false),
     proposals: { submitAlone: (_, respond) => void responses.push(respond as () => void) },
   })

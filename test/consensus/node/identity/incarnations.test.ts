@@ -31,20 +31,25 @@ class Subject {
 
   #make(): Incarnations {
     return new Incarnations({
-      clusterId: null,
-      id: 0,
-      members: members(3),
-      incarnation: nonce(1),
-      origin: this.origin,
-      nonce: this.startNonce,
-      write: (records) => {
-        this.journal.push(...records)
-        const number = this.journal.length
-        return new Promise((resolve) => this.#waiting.push(() => resolve(number)))
+      options: {
+        identity: {
+          id: 0,
+          members: members(3),
+          incarnation: nonce(1),
+          ...(this.origin !== undefined && { origin: this.origin }),
+        },
+        epochStart: null,
+        startNonce: this.startNonce,
+        transport: { drop: (peer) => this.superseded.push(peer) },
       },
-      heard: () => this.heard,
-      superseded: (peer) => this.superseded.push(peer),
-      bootstrapped: () => this.bootstrapped++,
+      journal: {
+        write: (records) => {
+          this.journal.push(...records)
+          const number = this.journal.length
+          return new Promise((resolve) => this.#waiting.push(() => resolve(number)))
+        },
+      },
+      core: { peers: { of: () => ({ journal: this.heard }) }, markBootstrapped: () => this.bootstrapped++ },
     })
   }
 

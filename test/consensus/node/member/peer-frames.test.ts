@@ -2,7 +2,7 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
 import { DropCounter } from '../../../../src/consensus/node/member/drop-counter.ts'
-import { PeerFrames, type PeerFramesOptions } from '../../../../src/consensus/node/member/peer-frames.ts'
+import { PeerFrames, type PeerFramesParts } from '../../../../src/consensus/node/member/peer-frames.ts'
 import { encodeMessage } from '../../../../src/core/codec/core.ts'
 import { sealedFrames } from '../../../../src/core/codec/frame.ts'
 import { FootprintBuilder } from '../../../../src/core/engine/footprint.ts'
@@ -21,8 +21,18 @@ const test = suite('frames of a turn')
 
 const acceptOk = (slot: number): AcceptOk => ({ type: MessageType.acceptOk, epoch: 1, row: 0, slot, ballot: 7 })
 
-/** No batch is large. */
-const transfers: PeerFramesOptions['transfers'] = { route: (_, message) => message, send() {}, bytesInFlight: () => 0 }
+/** The frames of a member of three, for which no batch is large. */
+function framesOn(
+  transport: PeerFramesParts['options']['transport'],
+  linkBytes: () => number,
+  add: DropCounter['add'] = () => assert.unreachable(),
+): PeerFrames {
+  return new PeerFrames({
+    options: { identity: { members: members(3) }, transport, shares: { linkBytes }, behindBytes: 1000 },
+    transfers: { route: (_, message) => message, send() {}, bytesInFlight: () => 0 },
+    drops: { add },
+  })
+}
 
 /** The frames that each peer of replica 0 gets in one turn, by id. */
 function sent(messages: readonly Envelope[]): Map<number, Uint8Array[]> {
@@ -41,14 +51,7 @@ function framesTo(send: (peer: number, frame: Uint8Array) => void, linkBytes = (
     },
     buffered: () => 0,
   }
-  return new PeerFrames({
-    transport,
-    transfers,
-    members: members(3),
-    behindBytes: 1000,
-    linkBytes,
-    drops: { add: () => assert.unreachable() },
-  })
+  return framesOn(transport, linkBytes)
 }
 
 function slotsOf(frames: readonly Uint8Array[] = []): number[] {
@@ -130,13 +133,7 @@ test('a full link gets a batch only if no other batch is queued, however long sm
     bufferedBytes += frame.length
     return true
   }
-  const options = { members: members(3), behindBytes: 1000, drops: { add: () => assert.unreachable() } }
-  const frames = new PeerFrames({
-    ...options,
-    transfers,
-    transport: { send, buffered: () => bufferedBytes },
-    linkBytes: () => 100,
-  })
+  const frames = framesOn({ send, buffered: () => bufferedBytes }, () => 100)
   const turn = (...messages: Message[]) => {
     frames.add(messages.map((message) => ({ to: 1, message })))
     frames.send()
@@ -155,14 +152,7 @@ test('a full link gets a batch only if no other batch is queued, however long sm
 })
 
 test('the footprints of batches that a full link omits do not fill it further', () => {
-  const frames = new PeerFrames({
-    members: members(3),
-    behindBytes: 1000,
-    drops: { add: () => assert.unreachable() },
-    transfers,
-    transport: { send: () => true, buffered: () => 0 },
-    linkBytes: () => 10_000,
-  })
+  const frames = framesOn({ send: () => true, buffered: () => 0 }, () => 10_000)
   const footprint = new Uint32Array(250)
   for (let slot = 1; slot <= 100; slot++) {
     frames.add([{ to: 1, message: { type: MessageType.batchFootprint, epoch: 1, row: 0, slot, footprint } }])
@@ -174,7 +164,7 @@ test('a frame of another epoch is counted and not handled, and a corrupt one is 
   const drops: string[] = []
   const transport = { send: () => true, buffered: () => 0 }
   const add = (reason: string, what: string) => void drops.push(`${reason}: ${what}`)
-  const reader = new PeerFrames({ transport, transfers, members: members(3), behindBytes: 1000, drops: { add } })
+  const reader = framesOn(transport, () => Number.POSITIVE_INFINITY, add)
   const handled: AnyMessage[] = []
   const receive = (bytes: Uint8Array) => reader.receive(1, bytes, (_, message) => handled.push(message))
   const [own, other] = [0, 1].map((epoch) => sealedFrames([encodeMessage(acceptOk(1))], epoch)[0] as Uint8Array)

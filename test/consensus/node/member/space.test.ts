@@ -1,6 +1,6 @@
 import * as assert from 'uvu/assert'
 import { SILENT } from '../../../../src/consensus/node/base/logger.ts'
-import { SpaceWatch, type SpaceWatchOptions } from '../../../../src/consensus/node/member/space.ts'
+import { SpaceWatch, type SpaceWatchParts } from '../../../../src/consensus/node/member/space.ts'
 import { FULL_BYTES, NEARLY_FULL_BYTES } from '../../../../src/consensus/storage/space.ts'
 import { VirtualTime } from '../../../../src/testing/memory/virtual-time.ts'
 import { suite } from '../../../support/suite.ts'
@@ -16,13 +16,9 @@ async function checkTimes(bytesAt: (nowMs: number) => number, fullBytes = FULL_B
   const journal = { bytes: 0 }
   const times: number[] = []
   const clock = new SimulatedProcess(time, { rate: 1, turnMs: 0 })
-  const watch = new SpaceWatch({
-    clock,
-    logger: SILENT,
-    journal,
-    space: { free: async () => 2 ** 40, nearlyFullBytes: NEARLY_FULL_BYTES, fullBytes },
-    checkFiles: () => times.push(time.now),
-  } as unknown as SpaceWatchOptions)
+  const options = { clock, logger: SILENT, fileWatch: { check: () => times.push(time.now) } }
+  const space = { free: async () => 2 ** 40, nearlyFullBytes: NEARLY_FULL_BYTES, fullBytes }
+  const watch = new SpaceWatch({ options, journal } as unknown as SpaceWatchParts, space)
   await watch.start()
   while (time.now < 20_000) {
     journal.bytes = bytesAt(time.now)

@@ -40,8 +40,12 @@ function memberAt(row: number) {
       return bulk.push(length > LARGE_BYTES ? 'batch' : 'short') > 0
     },
   }
-  const sendOnMain = (_: number, message: TransferMessage) => main.push(message)
-  const transfers = new Transfers({ transport, members: members(3), core, largeBytes: LARGE_BYTES, sendOnMain })
+  const transfers = new Transfers({
+    options: { identity: { members: members(3) }, transport, largeBytes: LARGE_BYTES },
+    core,
+    frames: { add: (messages) => main.push(...messages.map(({ message }) => message)) },
+    arm() {},
+  })
   const send = <Kind extends PreAccept | Commit>(to: number, message: Kind, roomBytes = 1e9) => {
     const rest = transfers.route(to, message, () => roomBytes)
     transfers.send()

@@ -102,7 +102,13 @@ export class NoticeWorld {
     const process = this.#process(id)
     const number = ++process.start
     const readyMs = this.#nowMs + startupMs
-    const start = () => (this.#nowMs < readyMs ? null : number)
+    const isReady = () => this.#nowMs >= readyMs
+    const incarnations = {
+      get bootstrapped() {
+        return isReady()
+      },
+      handshakeState: { start: { number } },
+    }
     const membership = members(this.ids.length)
     const transport = {
       send: (to: number, frame: Uint8Array) => {
@@ -116,11 +122,10 @@ export class NoticeWorld {
     const add = (reason: string) => {
       throw new Error(`a frame is dropped: ${reason}`)
     }
+    const identity = { id, members: membership }
     const frames = new PeerFrames({
       transfers: { route: (_, message) => message, send() {}, bytesInFlight: () => 0 },
-      transport,
-      members: membership,
-      behindBytes: 0,
+      options: { identity, transport, shares: { linkBytes: () => Number.POSITIVE_INFINITY }, behindBytes: 0 },
       drops: { add },
     })
     process.frames = frames
@@ -128,7 +133,7 @@ export class NoticeWorld {
       this.delivered++
       this.#arrive(id, origin, Buffer.from(bytes).readUInt32LE())
     }
-    process.exchange.attach({ id, members: membership, frames, start, arm: () => {}, deliver })
+    process.exchange.attach({ options: { identity }, frames, incarnations, peerInput: { onNotice: deliver }, arm() {} })
     for (const other of this.ids) {
       this.#reopen(id, other)
       this.#reopen(other, id)

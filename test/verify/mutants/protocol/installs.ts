@@ -46,8 +46,8 @@ export const INSTALLS: readonly Mutant[] = [
     patches: [
       {
         file: CHECKPOINTER,
-        from: '    return this.#options.journal.cut(this.#number + 1)\n',
-        to: '    this.#trimmer.skipTo(this.#number)\n    this.#options.journal.trim(this.#number + 1)\n',
+        from: '    return this.#journal.cut(this.#number + 1)\n',
+        to: '    this.#trimmer.skipTo(this.#number)\n    this.#journal.trim(this.#number + 1)\n',
       },
       {
         file: 'consensus/node/checkpoints/journal-trimmer.ts',
@@ -89,17 +89,21 @@ export const INSTALLS: readonly Mutant[] = [
   },
   {
     name: 'an install is announced before the cut of the journal is durable',
-    patches: [{ file: CATCH_UP, from: 'await checkpointer.cutJournal()', to: 'void checkpointer.cutJournal()' }],
+    patches: [
+      { file: CATCH_UP, from: 'await this.#checkpointer.cutJournal()', to: 'void this.#checkpointer.cutJournal()' },
+    ],
     detector: onDisk,
   },
   {
     name: 'a restart does not repeat a lost cut of the journal',
-    patches: [{ file: CHECKPOINTER, from: 'if (!this.#options.hasState) void this.cutJournal()', to: '' }],
+    patches: [
+      { file: CHECKPOINTER, from: 'if (this.#member.options.sessions === null) void this.cutJournal()', to: '' },
+    ],
     detector: onDisk,
   },
   {
     name: 'the cut of the journal does not exclude the previous checkpoint',
-    patches: [{ file: CHECKPOINTER, from: 'this.#options.journal.last === this.#number', to: 'false' }],
+    patches: [{ file: CHECKPOINTER, from: 'this.#journal.last === this.#number', to: 'false' }],
     detector: onDisk,
   },
   {

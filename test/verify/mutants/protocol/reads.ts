@@ -8,7 +8,7 @@ const MULTI_KEY_TESTS = { by: 'test', file: 'server/redis/connection/multi-key-r
 
 const UNCHECKED = {
   file: NODE_READS,
-  from: ' && this.#options.core?.countUnwritten(reads, orderedSince as Vector) === reads.length',
+  from: ' && this.#member.core?.countUnwritten(reads, orderedSince as Vector) === reads.length',
   to: '',
 }
 

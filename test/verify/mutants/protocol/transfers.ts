@@ -15,7 +15,7 @@ function mutant(name: string, patch: Patch, detector = SLOW_LINKS): Mutant {
 export const TRANSFERS: readonly Mutant[] = [
   mutant('transfer: large batches use the main connection', {
     file: TRANSFERS_FILE,
-    from: 'batchBytes(message.batch) > this.#options.largeBytes',
+    from: 'batchBytes(message.batch) > this.#largeBytes',
     to: 'false',
   }),
   mutant('transfer: each retry carries the batch', {

@@ -101,7 +101,7 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('mirror: a replica claims to have every earlier write', 'mirrors', {
     file: 'consensus/node/clients/watches/watches.ts',
-    from: 'this.#isFreshFor(request) ? 0 : this.#options.freshness.ageMs',
+    from: 'this.#isFreshFor(request) ? 0 : this.#member.freshness.ageMs',
     to: '0',
   }),
   mutant('bounded read: the age has no margin for a slow clock', 'bounded', {
@@ -125,9 +125,9 @@ export const APPLICATIONS: readonly Mutant[] = [
     to: '',
   }),
   mutant('application: a notice is sent before the bootstrap is complete', 'writes', {
-    file: 'consensus/node/member/member.ts',
-    from: '(incarnations.bootstrapped ? incarnations.handshakeState.start.number : null)',
-    to: 'incarnations.handshakeState.start.number',
+    file: 'consensus/node/notices/notice-exchange.ts',
+    from: 'host?.incarnations.bootstrapped === true',
+    to: 'host !== null',
   }),
   mutant('application: the library sends a write again without a session', 'writes', {
     file: 'client/connection/pipeline.ts',

@@ -28,7 +28,9 @@ export const CHECKPOINTS: readonly Mutant[] = [
       {
         file: CHECKPOINTER,
         from: '    this.#wanted.begun()\n',
-        to: '    this.#wanted.begun()\n    journal.trim(Math.min(journal.last + 1, core.oldestOwedValue))\n',
+        to:
+          '    this.#wanted.begun()\n' +
+          '    this.#journal.trim(Math.min(this.#journal.last + 1, core.oldestOwedValue))\n',
       },
     ],
     detector: bySimulator,

@@ -41,11 +41,9 @@ export const CLUSTER_VERSIONS: readonly Mutant[] = [
     name: 'a record has the format of the binary',
     patches: [
       {
-        file: 'consensus/node/member/member.ts',
-        from: 'new JournalWriter({ ...parts, members, journal })',
-        to:
-          'new JournalWriter({ ...parts, members: { ...members, ' +
-          'clusterVersion: identity.known ?? members.clusterVersion }, journal })',
+        file: 'consensus/node/member/journal-writer.ts',
+        from: 'encodeRecords(records, identity.members.clusterVersion)',
+        to: 'encodeRecords(records, identity.known ?? identity.members.clusterVersion)',
       },
     ],
     detector: TWO_BINARIES,

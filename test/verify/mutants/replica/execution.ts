@@ -207,8 +207,8 @@ export const EXECUTION: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/clients/session-sweeper.ts',
-        from: 'ttlMs / TTL_TICKS',
-        to: 'ttlMs / TTL_TICKS / 2',
+        from: 'sessionTtlMs / TTL_TICKS',
+        to: 'sessionTtlMs / TTL_TICKS / 2',
       },
     ],
     detector: { by: 'simulator', scenario: 'fastClock' },

@@ -53,7 +53,7 @@ export const PROPOSALS: readonly Mutant[] = [
   },
   {
     name: 'a replica takes part although its disk is full',
-    patches: [{ file: 'consensus/node/member/member.ts', from: '        this.state.isSuspended = full\n', to: '' }],
+    patches: [{ file: 'consensus/node/member/space.ts', from: '    state.isSuspended = full\n', to: '' }],
     detector: { by: 'simulator' },
   },
   {

@@ -46,7 +46,7 @@ export const STATE_TRANSFER: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/checkpoints/checkpointer.ts',
-        from: '    if (this.#options.machine.isReleased) return false\n',
+        from: '    if (this.#member.options.machine.isReleased) return false\n',
         to: '',
       },
       { file: GATE, from: '{\n      capture: refuse,', to: '{\n      capture: () => incremental.capture(),' },
@@ -73,7 +73,13 @@ export const STATE_TRANSFER: readonly Mutant[] = [
   },
   {
     name: 'execution resumes after an abandoned load',
-    patches: [{ file: CATCH_UP, from: 'if (machine.isReleased) failed', to: 'if (machine === null) failed' }],
+    patches: [
+      {
+        file: CATCH_UP,
+        from: 'if (machine.isReleased) this.#member.fail',
+        to: 'if (machine === null) this.#member.fail',
+      },
+    ],
     detector: byLongLoad,
   },
   {

@@ -10,8 +10,8 @@ export const WATCHING: readonly Mutant[] = [
     patches: [
       {
         file: WATCHES,
-        from: 'executed: this.#options.core.executed.runs }',
-        to: 'executed: { prefix: this.#options.core.executed.frontier, runs: [] } }',
+        from: 'executed: this.#member.core.executed.runs }',
+        to: 'executed: { prefix: this.#member.core.executed.frontier, runs: [] } }',
       },
     ],
     detector,

@@ -1,6 +1,6 @@
 import { SESSION_LIMITS } from '../../../../src/consensus/execution/sweep.ts'
 import { SESSION_TTL_MS, UPGRADE_AFTER_MS } from '../../../../src/consensus/node/base/requests.ts'
-import { BEHIND_BYTES } from '../../../../src/consensus/node/member/member-options.ts'
+import { BEHIND_BYTES } from '../../../../src/consensus/node/member/peer-frames.ts'
 import { MAX_BACKPRESSURE_BYTES } from '../../../../src/consensus/transport/transport.ts'
 import { LARGE_BATCH_BYTES } from '../../../../src/core/protocol/messages.ts'
 import { quorums } from '../../../../src/core/protocol/quorums.ts'

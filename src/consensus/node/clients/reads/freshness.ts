@@ -1,6 +1,5 @@
-import type { CoreHandle } from '../../../../core/protocol/handle.ts'
 import { countingSuspensions, WantedAge, withMargin } from '../../../base/staleness.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { MemberParts, PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { OwnedRead } from './read-groups.ts'
 
 /**
@@ -45,10 +44,11 @@ export class ReadOfAll implements OwnedRead {
   }
 }
 
-interface FreshnessOptions extends Pick<PartOptions, 'clock' | 'arm'> {
-  readonly core: Pick<CoreHandle, 'bootstrapped' | 'lastHeartbeatMs' | 'read'>
-  /** Called after each check while reads have a staleness bound. */
-  readonly confirmed: () => void
+interface FreshnessParts extends MemberParts {
+  readonly options: PartOptions & {
+    /** Told of each check that ends while reads have a bound. */
+    readonly followers: { confirmed(): void }
+  }
 }
 
 /**
@@ -59,7 +59,7 @@ interface FreshnessOptions extends Pick<PartOptions, 'clock' | 'arm'> {
 export class Freshness implements TurnPart {
   /** Unless the age is being requested, a check waits for a round of heartbeats, and shares its frames. */
   dueMs: number | undefined
-  readonly #options: FreshnessOptions
+  readonly #member: FreshnessParts
   readonly #elapsed: () => number
   /** When the latest completed check started, on the local clock and on {@link #elapsed}; null before the first one. */
   #fresh: { readonly localMs: number; readonly elapsedMs: number } | null = null
@@ -72,9 +72,9 @@ export class Freshness implements TurnPart {
   #asked = false
   #isHurried = false
 
-  constructor(options: FreshnessOptions) {
-    this.#options = options
-    this.#elapsed = countingSuspensions(options.clock)
+  constructor(member: FreshnessParts) {
+    this.#member = member
+    this.#elapsed = countingSuspensions(member.options.clock)
   }
 
   /**
@@ -94,22 +94,22 @@ export class Freshness implements TurnPart {
   ask(): void {
     if (this.#asked) return
     this.#asked = true
-    this.#plan(this.#options.clock.now())
+    this.#plan(this.#member.options.clock.now())
   }
 
   /** Makes the checks frequent enough to keep the age below `maxAgeMs`, for a while. */
   want(maxAgeMs: number): void {
-    const nowMs = this.#options.clock.now()
+    const nowMs = this.#member.options.clock.now()
     if (!this.#wanted.add(maxAgeMs, nowMs)) return
     this.#plan(nowMs)
-    this.#options.arm()
+    this.#member.arm()
   }
 
   /** Makes one check begin as soon as any bound could. */
   hurry(): void {
     this.#isHurried = true
-    this.#plan(this.#options.clock.now())
-    this.#options.arm()
+    this.#plan(this.#member.options.clock.now())
+    this.#member.arm()
   }
 
   /** Sets the time of the next check. Returns whether reads have a staleness bound. */
@@ -126,7 +126,8 @@ export class Freshness implements TurnPart {
 
   turn(nowMs: number): void {
     if (nowMs < this.#nextMs) return
-    const { core, clock, confirmed } = this.#options
+    const { core } = this.#member
+    const { clock, followers } = this.#member.options
     if (!core.bootstrapped || (this.dueMs === undefined && core.lastHeartbeatMs < this.#nextMs)) return
     const begun = { localMs: nowMs, elapsedMs: this.#elapsed() }
     const check: ReadOfAll = new ReadOfAll(() => {
@@ -134,7 +135,7 @@ export class Freshness implements TurnPart {
       this.#running.delete(check)
       this.#tookMs = endedMs - nowMs
       if (this.#fresh === null || this.#fresh.localMs < nowMs) this.#fresh = begun
-      if (this.#plan(endedMs)) confirmed()
+      if (this.#plan(endedMs)) followers.confirmed()
     })
     this.#begunMs = nowMs
     this.#asked = false
@@ -148,6 +149,6 @@ export class Freshness implements TurnPart {
   abandon(): void {
     for (const check of this.#running) check.wanted = false
     this.#running.clear()
-    this.#plan(this.#options.clock.now())
+    this.#plan(this.#member.options.clock.now())
   }
 }

@@ -1,7 +1,8 @@
+import { createHmac } from 'node:crypto'
 import { encodeHashKey } from '../../../execution/groups.ts'
 import { LAGGING, type NotReady } from '../../base/not-ready.ts'
 import type { Respond } from '../../base/requests.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { MemberParts, PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import { ReadOfAll } from './freshness.ts'
 
@@ -14,17 +15,17 @@ const HASH_KEY_STAGGER_MS = 100
 /** How long the readiness check may take while the replica is presumed ready. */
 const PRESUMED_CHECK_MS = 1000
 
-interface ReadinessOptions extends PartOptions {
-  /** Until when the replica may serve clients without having passed the check, in ms; minus infinity for never. */
-  readonly presumedUntilMs: number
+interface ReadinessParts extends MemberParts {
+  readonly options: PartOptions & {
+    /** Until when the replica may serve clients without having passed the check, in ms; minus infinity for never. */
+    readonly presumedReadyUntilMs: number
+  }
+  /** The member is suspended while its disk is full. */
+  readonly state: { readonly isSuspended: boolean }
   readonly lag: { readonly isLagging: boolean }
   readonly proposals: Pick<Proposals, 'submitEmpty' | 'submitAlone'>
-  /** Returns at least 8 bytes that no client can guess. */
-  readonly drawHashKey: () => Buffer
-  /** Whether this replica has currently stopped participating. */
-  readonly suspended: () => boolean
   /** Called each time the readiness check succeeds. */
-  readonly caughtUp: () => void
+  onCaughtUp(): void
 }
 
 /**
@@ -40,7 +41,7 @@ interface ReadinessOptions extends PartOptions {
  * soon as it has a quorum, while the check runs.
  */
 export class Readiness implements TurnPart {
-  readonly #options: ReadinessOptions
+  readonly #member: ReadinessParts
   /** The last own slot that was found in the journal. */
   #slot = 0
   #stage: 'begins' | 'reads' | 'waits' | 'writes' | 'done' = 'begins'
@@ -49,9 +50,9 @@ export class Readiness implements TurnPart {
   #read: ReadOfAll | null = null
   #presumedUntilMs: number
 
-  constructor(options: ReadinessOptions) {
-    this.#options = options
-    this.#presumedUntilMs = options.presumedUntilMs
+  constructor(member: ReadinessParts) {
+    this.#member = member
+    this.#presumedUntilMs = member.options.presumedReadyUntilMs
   }
 
   /** Whether the check has succeeded since the last {@link restart}. */
@@ -61,7 +62,7 @@ export class Readiness implements TurnPart {
 
   /** Called after the journal has been replayed. */
   begin(): void {
-    this.#slot = this.#options.core.slot
+    this.#slot = this.#member.core.slot
   }
 
   /** Called when the replica has fallen behind or is outvoted, and must catch up again. */
@@ -81,10 +82,10 @@ export class Readiness implements TurnPart {
 
   /** Why the replica is not ready; null if it is ready. */
   get reason(): NotReady | null {
-    const { core, lag } = this.#options
+    const { core, lag } = this.#member
     if (core.isDiskHung) return { kind: 'disk hung', text: 'the disk is unresponsive' }
     if (!core.hasQuorum) return { kind: 'no quorum', text: 'no quorum of replicas is connected' }
-    if (this.#stage === 'done' || this.#options.clock.now() < this.#presumedUntilMs) return null
+    if (this.#stage === 'done' || this.#member.options.clock.now() < this.#presumedUntilMs) return null
     if (!this.#decided) return { kind: 'recovering', text: 'recovering commands from before the restart' }
     return lag.isLagging ? LAGGING : { kind: 'catching up', text: 'catching up' }
   }
@@ -95,9 +96,11 @@ export class Readiness implements TurnPart {
 
   /** Starts the readiness check once its preconditions hold. */
   poll(): void {
-    const { core, clock, lag, suspended, arm } = this.#options
+    const { core, executor, state, lag } = this.#member
+    const { clock } = this.#member.options
     if (this.#stage === 'waits') this.#write()
-    if (this.#stage !== 'begins' || suspended() || lag.isLagging || !core.bootstrapped) return
+    if (this.#stage !== 'begins' || state.isSuspended || executor.paused || core.isOutvoted) return
+    if (lag.isLagging || !core.bootstrapped) return
     if (core.isDiskHung || !core.hasQuorum || !this.#decided) return
     this.#stage = 'reads'
     this.#presumedUntilMs = Math.min(this.#presumedUntilMs, clock.now() + PRESUMED_CHECK_MS)
@@ -108,25 +111,27 @@ export class Readiness implements TurnPart {
       this.#write()
     })
     core.read([this.#read])
-    arm()
+    this.#member.arm()
   }
 
   #write(): void {
-    const { core, machine, clock, proposals, drawHashKey } = this.#options
+    const { core, proposals } = this.#member
+    const { machine, clock, startNonce } = this.#member.options
     const needsKey = machine.keyspace?.hashing.hasKey === false
     if (needsKey && clock.now() < this.#drawMs) return
     this.#stage = 'writes'
     const respond: Respond = ({ outcome }) => {
       if (this.#stage === 'writes') this.#stage = outcome === 'done' && core.confirmState() ? 'done' : 'begins'
-      if (this.#stage === 'done') this.#options.caughtUp()
+      if (this.#stage === 'done') this.#member.onCaughtUp()
     }
     if (!needsKey) return proposals.submitEmpty(0, respond)
-    const bytes = drawHashKey()
+    // No client can guess these bytes.
+    const bytes = createHmac('sha256', startNonce).update('hash key').digest()
     proposals.submitAlone(encodeHashKey(bytes.readUInt32LE(0), bytes.readUInt32LE(4)), respond)
   }
 
   get #decided(): boolean {
-    const { core } = this.#options
+    const { core } = this.#member
     return (core.committed[core.id] as number) >= this.#slot
   }
 }

@@ -8,21 +8,20 @@ import { ResultBuffer } from '../../../execution/result-buffer.ts'
 import { excessError, NO_HALT } from '../../../execution/results.ts'
 import { addFootprint, addTime, callApply, isInUserCode } from '../../../execution/user-code.ts'
 import { ANY_REQUESTER, type GroupResponse, type Respond, refusalBy } from '../../base/requests.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { MemberParts, TurnPart } from '../../base/turn-part.ts'
 import { AppliedReads, awaitRoom, GONE, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue } from './read-groups.ts'
-import type { ReadsOptions } from './reads.ts'
+import type { ReadsParts, ToLog } from './reads.ts'
 
 const REENTERED = 'invalid stale read: must not be called by a state machine or a logger, which run inside a replica'
 
 type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'mayLag'>
 
-export interface StaleReadsOptions
-  extends Pick<PartOptions, 'machine' | 'maxAllowances' | 'memoryBudget' | 'time' | 'clock' | 'arm' | 'notReady'>,
-    Pick<ReadsOptions, 'seesDue' | 'toLog'> {
-  /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
-  readonly budget: Budget
-  /** How far the agreed time of this replica may be behind, in ms. */
-  readonly lagMs: () => number
+/** A member, or a follower. */
+export interface StaleReadsParts
+  extends Pick<ReadsParts, 'options' | 'expiries' | 'arm'>,
+    Pick<MemberParts, 'notReady'> {
+  /** How far the agreed time may be behind, in ms. A member has none, because it measures the time itself. */
+  readonly timeLagMs?: number
 }
 
 /**
@@ -30,7 +29,10 @@ export interface StaleReadsOptions
  * of a batch, but never a partly applied command.
  */
 export class StaleReads implements TurnPart {
-  readonly #options: StaleReadsOptions
+  readonly #member: StaleReadsParts
+  /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
+  readonly #budget: Budget
+  readonly #toLog: ToLog
   readonly #reader = new GroupReader()
   readonly #keys = new FootprintBuilder()
   readonly #applied: AppliedReads
@@ -42,9 +44,11 @@ export class StaleReads implements TurnPart {
   /** Whether a read has arrived since the last {@link run}. */
   hasWork = false
 
-  constructor(options: StaleReadsOptions) {
-    this.#options = options
-    this.#applied = new AppliedReads(options)
+  constructor(member: StaleReadsParts, budget: Budget, toLog: ToLog) {
+    this.#member = member
+    this.#budget = budget
+    this.#toLog = toLog
+    this.#applied = new AppliedReads(member.options)
   }
 
   /**
@@ -55,7 +59,8 @@ export class StaleReads implements TurnPart {
    *   there are none, and the check is repeated after a wait
    */
   submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER, mayLag = true): void {
-    const { budget, arm, clock } = this.#options
+    const budget = this.#budget
+    const { clock } = this.#member.options
     // The time since the last turn with stale reads was not spent on them.
     if (!this.hasWork && !budget.spent) budget.renew()
     this.hasWork = true
@@ -63,7 +68,7 @@ export class StaleReads implements TurnPart {
       return this.#serve({ bytes, respond, requester, room: null, mayLag })
     try {
       this.#waiting.add(bytes, clock.now(), respond, requester).mayLag = mayLag
-      arm()
+      this.#member.arm()
     } catch (error) {
       respond(refusalBy(error))
     }
@@ -71,7 +76,7 @@ export class StaleReads implements TurnPart {
 
   /** Starts a new turn: serves waiting groups until the budget is spent. */
   run(): void {
-    const { budget, arm } = this.#options
+    const budget = this.#budget
     budget.renew()
     while (this.#granted.length > 0 && !budget.spent) this.#resume(this.#granted.shift() as ReadGroup)
     for (const group of this.#waiting.groups) {
@@ -79,7 +84,7 @@ export class StaleReads implements TurnPart {
       this.#resume(group)
     }
     this.hasWork = this.#waiting.groups.size + this.#granted.length > 0
-    if (this.hasWork) arm()
+    if (this.hasWork) this.#member.arm()
     else this.#applied.drained()
   }
 
@@ -91,15 +96,16 @@ export class StaleReads implements TurnPart {
   /** @param waited the same read, if it has waited and must not see a key whose expiry time has passed meanwhile */
   #serve(read: StaleRead, waited: ReadGroup | null = null): void {
     if (read.requester.account?.isClosed === true) return read.respond(GONE)
-    const { budget, seesDue, toLog, lagMs } = this.#options
+    const budget = this.#budget
+    const { expiries } = this.#member
     let response: GroupResponse | null = null
     budget.resume()
     this.#applied.work = 0
     try {
       // This comes first: the group of a client may be malformed, or write.
       this.#checkGroup(read.bytes)
-      if (waited !== null && seesDue(waited)) return toLog(waited)
-      const results = this.#applied.apply(read, null, undefined, read.mayLag ? 0 : lagMs())
+      if (waited !== null && expiries.seesDue(waited)) return this.#toLog(waited)
+      const results = this.#applied.apply(read, null, undefined, read.mayLag ? 0 : (this.#member.timeLagMs ?? 0))
       if (results === null) this.#awaitRoom(read)
       else response = { outcome: 'done', results }
     } catch (error) {
@@ -111,12 +117,12 @@ export class StaleReads implements TurnPart {
 
   /** Throws an `EpaxosError` with code `busy` if too many groups wait. */
   #awaitRoom({ bytes, respond, requester, mayLag }: StaleRead): void {
-    const group = this.#large.add(bytes, this.#options.clock.now(), respond, requester)
+    const group = this.#large.add(bytes, this.#member.options.clock.now(), respond, requester)
     group.mayLag = mayLag
-    awaitRoom(group, this.#options.memoryBudget, () => {
+    awaitRoom(group, this.#member.options.memoryBudget, () => {
       this.#granted.push(group)
       this.hasWork = true
-      this.#options.arm()
+      this.#member.arm()
     })
   }
 
@@ -125,20 +131,21 @@ export class StaleReads implements TurnPart {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes))
       throw new EpaxosError(ErrorCode.malformed, 'malformed request: expected a list of commands, and nothing after it')
-    const notReady = reader.count === 0 ? this.#options.notReady() : null
+    const notReady = reader.count === 0 ? this.#member.notReady : null
     if (notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady.text)
     while (reader.next()) this.#check(bytes, reader.commandStart, reader.commandEnd)
   }
 
   /** Stamps the command with the time. Throws an `EpaxosError` if it is not valid as a stale read. */
   #check(bytes: Uint8Array, start: number, end: number): void {
-    const { machine, time } = this.#options
+    const { expiries } = this.#member
+    const { machine } = this.#member.options
     const keys = this.#keys
     keys.clear()
     addFootprint(machine, bytes, start, end, keys)
     if (keys.writes > 0)
       throw new EpaxosError(ErrorCode.badCommand, 'a stale read must not write: send this command with call or propose')
-    addTime(machine, bytes, start, end, time)
+    addTime(machine, bytes, start, end, expiries.stampTime)
   }
 
   /**
@@ -155,10 +162,11 @@ export class StaleReads implements TurnPart {
       return copy
     })
     const result = new ResultBuffer()
-    const allowance = this.#options.maxAllowances.of(ANY_REQUESTER)
+    const allowance = this.#member.options.maxAllowances.of(ANY_REQUESTER)
     result.begin()
     result.allow(allowance)
-    const { machine, budget } = this.#options
+    const budget = this.#budget
+    const { machine } = this.#member.options
     budget.resume()
     try {
       callApply(machine, command, 0, command.length, result)

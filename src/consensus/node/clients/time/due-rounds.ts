@@ -4,7 +4,7 @@ import type { Clock } from '../../../base/clock.ts'
 import { GroupReader } from '../../../execution/group-reader.ts'
 import { encodeGroup } from '../../../execution/groups.ts'
 import { REPLICA_ITSELF, type Respond } from '../../base/requests.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { MemberParts, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
 
@@ -24,12 +24,12 @@ const MAX_BUSY_MS = 25
 /** The refusals of expiries that pass by themselves. After any other, the same keys would be refused for ever. */
 const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
 
-export interface DueRoundsOptions extends Pick<PartOptions, 'notReady' | 'arm'> {
-  readonly clock: Pick<Clock, 'now'>
+export interface DueRoundsParts extends Pick<MemberParts, 'notReady' | 'arm'> {
+  readonly options: { readonly clock: Pick<Clock, 'now'> }
   readonly core: Pick<CoreStatus, 'id'> & {
+    readonly quorums: Pick<CoreStatus['quorums'], 'replicas'>
     readonly peers: Pick<CoreStatus['peers'], 'alive' | 'farthestMs'>
   }
-  readonly members: number
   readonly time: Pick<AgreedTime, 'now' | 'passed'>
   readonly proposals: Pick<Proposals, 'submit'>
 }
@@ -48,7 +48,7 @@ export interface Round {
 export abstract class DueRounds<Entry> implements TurnPart {
   /** The agreed time that had passed at the last check, in ms since 1970. */
   protected passedMs = 0
-  readonly #options: DueRoundsOptions
+  readonly #member: DueRoundsParts
   readonly #origin: 'due' | 'timers'
   readonly #group = new GroupReader()
   /** When a command that each member proposed for the entries last executed here, by row. */
@@ -64,10 +64,10 @@ export abstract class DueRounds<Entry> implements TurnPart {
   #isRunning = false
 
   /** @param origin see `Proposals.submit` */
-  constructor(options: DueRoundsOptions, origin: 'due' | 'timers') {
-    this.#options = options
+  constructor(member: DueRoundsParts, origin: 'due' | 'timers') {
+    this.#member = member
     this.#origin = origin
-    this.#endedMs = Array.from({ length: options.members }, () => 0)
+    this.#endedMs = Array.from({ length: member.core.quorums.replicas }, () => 0)
   }
 
   /** The time of the earliest entry in ms since 1970, or infinity. */
@@ -95,7 +95,8 @@ export abstract class DueRounds<Entry> implements TurnPart {
   }
 
   get dueMs(): number {
-    const { time, clock } = this.#options
+    const { time } = this.#member
+    const { clock } = this.#member.options
     const { nextMs } = this
     const timeMs = nextMs === Number.POSITIVE_INFINITY ? null : time.now()
     return timeMs === null ? Number.POSITIVE_INFINITY : Math.max(clock.now() + nextMs - timeMs, this.#nextCheckMs, 1)
@@ -103,14 +104,14 @@ export abstract class DueRounds<Entry> implements TurnPart {
 
   turned(nowMs: number): void {
     if (this.#isRunning || nowMs < this.#nextCheckMs) return
-    const { time, notReady } = this.#options
+    const { time } = this.#member
     const [wasDue, elapsedMs] = [this.#isDue, nowMs - this.#checkedMs]
     this.#checkedMs = nowMs
     this.passedMs = time.passed()
     this.#isDue = this.nextMs <= this.passedMs
     // Nothing was due until now, so the grace period of each member starts here.
     if (this.#isDue && !wasDue) this.#endedMs.fill(nowMs)
-    if (!this.#isDue || notReady() !== null) {
+    if (!this.#isDue || this.#member.notReady !== null) {
       this.#walk = null
       return this.idle?.()
     }
@@ -128,7 +129,8 @@ export abstract class DueRounds<Entry> implements TurnPart {
   }
 
   #propose({ commands, respond }: Round, nowMs: number): void {
-    const { proposals, clock, arm } = this.#options
+    const { proposals } = this.#member
+    const { clock } = this.#member.options
     const onResponse: Respond = (response) => {
       const endedMs = clock.now()
       const restMs = response.outcome === 'done' ? REST * Math.min(endedMs - nowMs, MAX_BUSY_MS) : CHECK_MS
@@ -138,7 +140,7 @@ export abstract class DueRounds<Entry> implements TurnPart {
     }
     try {
       proposals.submit(encodeGroup(commands), clock.now(), onResponse, REPLICA_ITSELF, undefined, this.#origin)
-      arm()
+      this.#member.arm()
       this.#isRunning = true
     } catch (error) {
       if (!(error instanceof EpaxosError) || (this.#origin === 'due' && !TRANSIENT.includes(error.code))) throw error
@@ -153,7 +155,7 @@ export abstract class DueRounds<Entry> implements TurnPart {
     for (let at = 0, left = 2; this.#isDue && left > 0 && at < batch.length; at = group.end, left--) {
       group.reopen(batch, at)
       if (!group.next() || !this.isOfRound(batch, group.commandStart, group.commandEnd)) continue
-      this.#endedMs[row] = this.#options.clock.now()
+      this.#endedMs[row] = this.#member.options.clock.now()
       return true
     }
     return false
@@ -161,9 +163,9 @@ export abstract class DueRounds<Entry> implements TurnPart {
 
   /** Whether this member is the first one, starting at the owner of the hash, that is up and works on its share. */
   protected isMine(hash: number, atMs: number): boolean {
-    const { core, members } = this.#options
+    const { core } = this.#member
     for (let i = 0; ; i++) {
-      const row = (hash + i) % members
+      const row = (hash + i) % core.quorums.replicas
       if (row === core.id) return true
       if (!core.peers.alive(row)) continue
       const silentMs = this.#checkedMs - (this.#endedMs[row] as number)

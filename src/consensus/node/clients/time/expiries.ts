@@ -8,7 +8,8 @@ import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 import type { ReadGroup } from '../reads/read-groups.ts'
-import { DueRounds, type DueRoundsOptions, type Round } from './due-rounds.ts'
+import type { DueRoundsParts } from './due-rounds.ts'
+import { DueRounds, type Round } from './due-rounds.ts'
 
 /** The number of commands per round. Clients briefly wait for a round. */
 const ROUND = 200
@@ -48,8 +49,11 @@ export interface KnownTime {
   readonly atMs: number
 }
 
-export interface ExpiriesOptions extends DueRoundsOptions, Pick<PartOptions, 'requestTimeoutMs'> {
-  readonly machine: Pick<StateMachine, 'timestamps'>
+export interface ExpiriesParts extends DueRoundsParts {
+  readonly options: DueRoundsParts['options'] &
+    Pick<PartOptions, 'requestTimeoutMs'> & {
+      readonly machine: Pick<StateMachine, 'timestamps'>
+    }
 }
 
 /**
@@ -59,18 +63,18 @@ export interface ExpiriesOptions extends DueRoundsOptions, Pick<PartOptions, 're
 export class Expiries extends DueRounds<Uint8Array> {
   /** A group that is resent or carried into the next epoch must not find a key that was due when it arrived. */
   lastKnown: KnownTime | null = null
-  readonly #options: ExpiriesOptions
+  readonly #member: ExpiriesParts
   readonly #group = new GroupReader()
   /** The time up to which the last call of {@link before} has expired keys; null if no key had a TTL. */
   #beforeMs: number | null = null
 
-  constructor(options: ExpiriesOptions) {
-    super(options, 'due')
-    this.#options = options
+  constructor(member: ExpiriesParts) {
+    super(member, 'due')
+    this.#member = member
   }
 
   get #expiries(): MachineExpiries {
-    return this.#options.machine.timestamps?.expiries ?? NO_EXPIRIES
+    return this.#member.options.machine.timestamps?.expiries ?? NO_EXPIRIES
   }
 
   protected get nextMs(): number {
@@ -82,7 +86,7 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   protected nextRound(next: () => Uint8Array | null | undefined): Round {
-    const max = Math.min(ROUND * Math.max(this.#options.core.peers.farthestMs / FAR_MS, 1), MAX_COMMANDS)
+    const max = Math.min(ROUND * Math.max(this.#member.core.peers.farthestMs / FAR_MS, 1), MAX_COMMANDS)
     const commands: Uint8Array[] = []
     for (let checks = 0, bytes = 0; checks < MAX_CHECKS && commands.length < max && bytes < ROUND_BYTES; checks++) {
       const command = next()
@@ -129,12 +133,12 @@ export class Expiries extends DueRounds<Uint8Array> {
     // Known expiries are still ahead only if the clocks were set back. To follow them would expire keys early.
     const follows = seenEntries > 1 && (this.#expiries.checks as ExpiryChecks).expiredUntilMs <= passedMs
     const expires = isBlind || (follows && this.#isDueInFlight(group, passedMs))
-    return { passedMs, leadMs: follows ? this.#options.requestTimeoutMs : 0, isRepeated, expires }
+    return { passedMs, leadMs: follows ? this.#member.options.requestTimeoutMs : 0, isRepeated, expires }
   }
 
   /** Whether a key of the group will be due before distant members have it, so that it would probably be resent. */
   #isDueInFlight(group: Uint8Array, passedMs: number): boolean {
-    const { farthestMs } = this.#options.core.peers
+    const { farthestMs } = this.#member.core.peers
     const { nextMs, checks } = this.#expiries
     const timeMs = passedMs + farthestMs + FAR_MS
     return farthestMs > FAR_MS && nextMs <= timeMs && seesDue(checks as ExpiryChecks, group, 0, timeMs)
@@ -156,15 +160,16 @@ export class Expiries extends DueRounds<Uint8Array> {
    * if the time is unknown. All are in ms.
    */
   passedAt(sinceMs: number): number {
-    const { time, clock } = this.#options
+    const { time } = this.#member
+    const { clock } = this.#member.options
     const [passedMs, nowMs] = [time.passed(), clock.now()]
     const expiredMs = Math.min(this.#expiries.checks?.expiredUntilMs ?? 0, this.#withExpired(passedMs))
     return Math.max(Math.floor(passedMs - Math.floor(nowMs - sinceMs)), expiredMs)
   }
 
   /** The time for the stamps of commands: the agreed time, or null. It is not behind the expiries that they get. */
-  stampTime(): number | null {
-    const timeMs = this.#options.time.now()
+  readonly stampTime = (): number | null => {
+    const timeMs = this.#member.time.now()
     return timeMs === null ? null : this.#withExpired(timeMs)
   }
 
@@ -182,7 +187,7 @@ export class Expiries extends DueRounds<Uint8Array> {
    */
   mayBeDue(group: Uint8Array, assumedMs = Number.MAX_SAFE_INTEGER, lagMs = 0): boolean {
     if (this.#expiries.nextMs === Number.POSITIVE_INFINITY) return false
-    const timeMs = this.#options.time.now()
+    const timeMs = this.#member.time.now()
     return this.#due(group, this.#withExpired(timeMs === null ? assumedMs : timeMs + lagMs)) !== null
   }
 
@@ -220,7 +225,8 @@ export class Expiries extends DueRounds<Uint8Array> {
 
   /** The time may be unknown because the clocks were set back. So its last value serves only the groups that had it. */
   #passedMs(isRepeated: boolean): number {
-    const { time, clock, requestTimeoutMs } = this.#options
+    const { time } = this.#member
+    const { clock, requestTimeoutMs } = this.#member.options
     const passedMs = time.passed()
     if (passedMs !== Number.NEGATIVE_INFINITY) this.lastKnown = { passedMs, atMs: clock.now() }
     const last = this.lastKnown

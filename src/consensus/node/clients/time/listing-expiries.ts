@@ -1,9 +1,10 @@
 import { EpaxosError } from '../../../../core/base/errors.ts'
-import type { Clock } from '../../../base/clock.ts'
 import { encodeGroup } from '../../../execution/groups.ts'
 import type { Respond } from '../../base/requests.ts'
+import type { PartOptions } from '../../base/turn-part.ts'
 import type { ReadGroup } from '../reads/read-groups.ts'
-import type { Expiries, ExpiriesOptions } from './expiries.ts'
+import type { DueRoundsParts } from './due-rounds.ts'
+import type { Expiries } from './expiries.ts'
 
 /** The pause after which a query looks again, in ms, if this replica could not have its due keys expired. */
 const RETRY_MS = 10
@@ -20,8 +21,8 @@ interface Held {
   readonly expiredCount: number
 }
 
-export interface ListingExpiriesOptions extends Pick<ExpiriesOptions, 'machine' | 'proposals' | 'notReady' | 'arm'> {
-  readonly clock: Pick<Clock, 'now' | 'after'>
+interface ListingExpiriesParts extends Pick<DueRoundsParts, 'proposals' | 'notReady' | 'arm'> {
+  readonly options: Pick<PartOptions, 'machine' | 'clock'>
   readonly expiries: Pick<Expiries, 'passedAt'>
 }
 
@@ -33,15 +34,15 @@ export interface ListingExpiriesOptions extends Pick<ExpiriesOptions, 'machine' 
  * steps use the time at which the latest scan began, and the first step expires the keys that they would find.
  */
 export class ListingExpiries {
-  readonly #options: ListingExpiriesOptions
+  readonly #member: ListingExpiriesParts
   readonly #held = new WeakMap<ReadGroup, Held>()
   /** No scan that may continue on the local state has begun after this agreed time, in ms. */
   #scanMs = Number.POSITIVE_INFINITY
   /** Resumes the groups that wait for the round in flight; null without one. */
   #waiting: (() => void)[] | null = null
 
-  constructor(options: ListingExpiriesOptions) {
-    this.#options = options
+  constructor(member: ListingExpiriesParts) {
+    this.#member = member
   }
 
   /** Notes that a scan may have begun at any time until the next query, as with a step that another replica serves. */
@@ -51,7 +52,8 @@ export class ListingExpiries {
 
   /** Whether the prepared query `group.bytes[start, end)` has to wait. If so, `resume` is called once, later. */
   holds(group: ReadGroup, start: number, end: number, resume: () => void): boolean {
-    const { machine, expiries, clock } = this.#options
+    const { expiries } = this.#member
+    const { machine, clock } = this.#member.options
     const listings = machine.timestamps?.expiries?.checks?.listings
     if (listings === undefined) return false
     const cursor = listings.cursorOf(group.bytes, start)
@@ -84,7 +86,8 @@ export class ListingExpiries {
   }
 
   #propose(reads: readonly Uint8Array[], resume: () => void): void {
-    const { proposals, clock, notReady, arm } = this.#options
+    const { proposals } = this.#member
+    const { clock } = this.#member.options
     const waiting: (() => void)[] = []
     this.#waiting = waiting
     const finish = () => {
@@ -92,11 +95,11 @@ export class ListingExpiries {
       // The others have the next round, so a query with very many due keys does not starve them.
       for (const one of [...waiting, resume]) one()
     }
-    if (notReady() !== null) return clock.after(RETRY_MS, finish)
+    if (this.#member.notReady !== null) return clock.after(RETRY_MS, finish)
     const respond: Respond = ({ outcome }) => (outcome === 'done' ? finish() : clock.after(RETRY_MS, finish))
     try {
       proposals.submit(encodeGroup(reads), clock.now(), respond, undefined, undefined, 'listing')
-      arm()
+      this.#member.arm()
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       clock.after(RETRY_MS, finish)

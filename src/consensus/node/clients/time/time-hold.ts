@@ -2,7 +2,7 @@ import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import { FootprintBuilder } from '../../../../core/engine/footprint.ts'
 import { prepareGroup } from '../../../execution/prepare-group.ts'
 import { notReadyRefusal, type Respond, refusalBy } from '../../base/requests.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { MemberParts, PartOptions, TurnPart } from '../../base/turn-part.ts'
 import { MAX_WAITING_BYTES } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
 
@@ -18,7 +18,8 @@ const CHECK_MS = 100
 /** The memory overhead of a held request, in addition to its bytes. */
 const REQUEST_BYTES = 256
 
-interface TimeHoldOptions extends Pick<PartOptions, 'machine' | 'clock' | 'notReady' | 'arm' | 'requestTimeoutMs'> {
+interface TimeHoldParts extends Pick<MemberParts, 'notReady' | 'arm'> {
+  readonly options: Pick<PartOptions, 'machine' | 'clock' | 'requestTimeoutMs'>
   readonly time: Pick<AgreedTime, 'now' | 'isBeingMeasured' | 'knownUntilMs'>
 }
 
@@ -54,13 +55,13 @@ export class TimeHold implements TurnPart {
   checkedUntilMs = Number.NEGATIVE_INFINITY
   /** The memory that the held requests take, in bytes; 0 if none is held. */
   #heldBytes = 0
-  readonly #options: TimeHoldOptions
+  readonly #member: TimeHoldParts
   #held: HeldRequest[] = []
   /** When a request first asked for the unknown time, in ms; null if none has since the time was last known. */
   #sinceMs: number | null = null
 
-  constructor(options: TimeHoldOptions) {
-    this.#options = options
+  constructor(member: TimeHoldParts) {
+    this.#member = member
   }
 
   /**
@@ -69,7 +70,8 @@ export class TimeHold implements TurnPart {
    * @param seemsExpired whether a key of the group has expired by the local clock
    */
   mustHold(group: Uint8Array, seemsExpired = () => false): boolean {
-    const { time, clock } = this.#options
+    const { time } = this.#member
+    const { clock } = this.#member.options
     const [timeMs, nowMs] = [time.now(), clock.now()]
     if (timeMs !== null) {
       if (this.#held.length === 0) this.#sinceMs = null
@@ -87,7 +89,7 @@ export class TimeHold implements TurnPart {
   }
 
   #isUsable(timeMs: number | null): boolean {
-    return timeMs !== null && this.#options.machine.keyspace?.bookkeeping?.isAhead(timeMs) !== true
+    return timeMs !== null && this.#member.options.machine.keyspace?.bookkeeping?.isAhead(timeMs) !== true
   }
 
   #beginWait(nowMs: number): void {
@@ -95,8 +97,8 @@ export class TimeHold implements TurnPart {
     this.hasWork = true
   }
 
-  #mayWait(nowMs: number, sinceMs = this.#sinceMs as number, isBrief = this.#options.time.isBeingMeasured): boolean {
-    return isBrief && nowMs < sinceMs + Math.min(MAX_HOLD_MS, this.#options.requestTimeoutMs / 2)
+  #mayWait(nowMs: number, sinceMs = this.#sinceMs as number, isBrief = this.#member.time.isBeingMeasured): boolean {
+    return isBrief && nowMs < sinceMs + Math.min(MAX_HOLD_MS, this.#member.options.requestTimeoutMs / 2)
   }
 
   /**
@@ -108,7 +110,7 @@ export class TimeHold implements TurnPart {
     if (bytes > MAX_WAITING_BYTES)
       throw new EpaxosError(ErrorCode.busy, 'too many commands are waiting for the agreed time')
     this.#heldBytes = bytes
-    this.#held.push({ group: Uint8Array.from(group), respond, submit, sinceMs: this.#options.clock.now() })
+    this.#held.push({ group: Uint8Array.from(group), respond, submit, sinceMs: this.#member.options.clock.now() })
   }
 
   discount(ms: number): void {
@@ -122,23 +124,23 @@ export class TimeHold implements TurnPart {
 
   /** Between two pauses, the time may be known for less than the interval of {@link poll}. That ends a wait too. */
   turned(nowMs: number): void {
-    if (nowMs >= this.#options.time.knownUntilMs) return
+    if (nowMs >= this.#member.time.knownUntilMs) return
     this.#sinceMs = null
     this.hasWork = false
   }
 
   poll(nowMs: number): void {
     if (this.#sinceMs === null && this.#held.length === 0) return
-    const { time, notReady, arm } = this.#options
+    const { time } = this.#member
     const timeMs = time.now()
     if (timeMs !== null) this.#sinceMs = null
     else if (this.#sinceMs !== null && this.#mayWait(nowMs)) return
     const [oldest] = this.#held
     if (oldest === undefined || this.#mayWait(nowMs, oldest.sinceMs, timeMs !== null && !this.#isUsable(timeMs))) return
-    const reason = notReady()
+    const reason = this.#member.notReady
     if (reason === null) this.#release(nowMs)
     else for (const { respond } of this.#take()) respond(notReadyRefusal(reason))
-    arm()
+    this.#member.arm()
   }
 
   /** Held requests were never proposed, so clients can retry on another replica. */
@@ -149,7 +151,7 @@ export class TimeHold implements TurnPart {
   #release(nowMs: number): void {
     for (const held of this.#take()) {
       try {
-        if (!this.#isUsable(this.#options.time.now()) && this.#asksForTime(held.group)) this.#holdAgain(held, nowMs)
+        if (!this.#isUsable(this.#member.time.now()) && this.#asksForTime(held.group)) this.#holdAgain(held, nowMs)
         else held.submit(held.group, held.sinceMs)
       } catch (error) {
         held.respond(refusalBy(error))
@@ -179,7 +181,7 @@ export class TimeHold implements TurnPart {
   #asksForTime(group: Uint8Array): boolean {
     let asks = false
     try {
-      prepareGroup(Uint8Array.from(group), this.#options.machine, new FootprintBuilder(), () => {
+      prepareGroup(Uint8Array.from(group), this.#member.options.machine, new FootprintBuilder(), () => {
         asks = true
         throw unknownTime()
       })

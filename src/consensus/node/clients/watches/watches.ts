@@ -12,7 +12,7 @@ import { refusalOf } from '../../../execution/user-code.ts'
 import { CHECK_AGE_MS, ChangeType, decodeWatch, FROM_NOW, FROM_PRESENT, putType } from '../../../execution/watch.ts'
 import type { Room } from '../../../flow/memory-budget.ts'
 import type { GroupResponse, Respond } from '../../base/requests.ts'
-import type { PartOptions, TurnPart } from '../../base/turn-part.ts'
+import type { MemberParts, PartOptions, TurnPart } from '../../base/turn-part.ts'
 import type { Freshness } from '../reads/freshness.ts'
 import { ChangeLog, copyChanges, type Span } from './change-log.ts'
 import { PrefixIndex } from './prefix-index.ts'
@@ -88,17 +88,20 @@ export interface WatchRequest {
   lacksRoom: boolean
 }
 
-export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 'arm' | 'memoryBudget'> {
+/** A member, or a follower. */
+export interface WatchesParts extends Pick<MemberParts, 'arm'> {
+  readonly options: Pick<PartOptions, 'machine' | 'clock' | 'random' | 'memoryBudget'> & {
+    /** Tells the other members that a client is watching. They call {@link Watches.keep}. A follower has none. */
+    readonly notices?: { broadcast(bytes: Uint8Array): void }
+    /** The size limit of the change log; {@link LOG_BYTES} by default. */
+    readonly logBytes?: number
+  }
   readonly core: Pick<CoreStatus, 'executed'>
   readonly executor: Pick<Executor, 'unfinished'>
   readonly freshness: Pick<Freshness, 'ageMs' | 'freshMs' | 'want' | 'hurry'>
-  readonly random: () => number
   readonly epoch: number
-  readonly clusterId: () => string
-  /** Notifies the other members that a client is watching. They call {@link Watches.keep}. */
-  readonly broadcast: () => void
-  /** The size limit of the change log; {@link LOG_BYTES} by default. */
-  readonly logBytes?: number
+  /** Null until the cluster is bootstrapped. */
+  readonly clusterId: string | null
 }
 
 /**
@@ -117,7 +120,7 @@ export interface WatchesOptions extends Pick<PartOptions, 'machine' | 'clock' | 
  * after the response is in no replica's position, so any replica can give it.
  */
 export class Watches implements TurnPart {
-  readonly #options: WatchesOptions
+  readonly #member: WatchesParts
   #log: ChangeLog | null = null
   /** The log as it was at the end of the epoch, if this replica has closed that itself. */
   #closedLog: ChangeLog | null = null
@@ -148,13 +151,13 @@ export class Watches implements TurnPart {
   readonly #out = new ChunkWriter()
   readonly #results = new ResultWriter()
 
-  constructor(options: WatchesOptions) {
-    this.#options = options
+  constructor(member: WatchesParts) {
+    this.#member = member
   }
 
   /** The machine's support for watches. If it has none, no request is accepted and no log is started. */
   get #keys(): Watchable {
-    return this.#options.machine.watches as Watchable
+    return this.#member.options.machine.watches as Watchable
   }
 
   /** Whether a client has watched recently, so that turns must check for changes to send. */
@@ -164,12 +167,12 @@ export class Watches implements TurnPart {
 
   /** Accepts a watch request; `respond` is called exactly once. Throws an `EpaxosError` if the request is refused. */
   submit(group: Uint8Array, respond: Respond, maxAgeMs?: number): void {
-    const { clock, arm } = this.#options
+    const { clock } = this.#member.options
     const { prefix, token } = decodeWatch(group)
     const [position = ''] = token.split(LONG_KEY_MARK, 1)
     if (position.length > MAX_TOKEN_LENGTH) throw new EpaxosError(ErrorCode.malformed, 'invalid watch token')
     if (this.#waiting.size >= MAX_WATCHES) throw new EpaxosError(ErrorCode.busy, 'too many concurrent watches')
-    if (this.#options.machine.watches === undefined) {
+    if (this.#member.options.machine.watches === undefined) {
       throw new EpaxosError(ErrorCode.badCommand, 'this state machine does not support watches')
     }
     this.keep()
@@ -177,7 +180,7 @@ export class Watches implements TurnPart {
     this.#lastAskedMs = nowMs
     this.#add({ prefix, token, respond, arrivedMs: nowMs, sinceMs: nowMs, maxAgeMs, cursor: null, lacksRoom: false })
     this.dueMs = nowMs
-    arm()
+    this.#member.arm()
   }
 
   #add(waiting: WatchRequest): void {
@@ -185,7 +188,8 @@ export class Watches implements TurnPart {
     this.#awake.add(waiting)
     const { maxAgeMs } = waiting
     if (maxAgeMs === undefined) return
-    const { freshness, clock } = this.#options
+    const { freshness } = this.#member
+    const { clock } = this.#member.options
     if (maxAgeMs === CHECK_AGE_MS) {
       this.#checking.add(waiting)
       return freshness.hurry()
@@ -205,7 +209,7 @@ export class Watches implements TurnPart {
 
   /** Whether the state has every write that was acknowledged before the request arrived. */
   #isFreshFor({ arrivedMs }: WatchRequest): boolean {
-    return (this.#options.freshness.freshMs ?? Number.NEGATIVE_INFINITY) >= arrivedMs
+    return (this.#member.freshness.freshMs ?? Number.NEGATIVE_INFINITY) >= arrivedMs
   }
 
   /**
@@ -242,7 +246,8 @@ export class Watches implements TurnPart {
 
   /** Retains changes from now on, because a client is watching, or might be, here or on another replica. */
   keep(forMs = KEEP_MS): void {
-    const { machine, executor, clock } = this.#options
+    const { executor } = this.#member
+    const { machine, clock } = this.#member.options
     this.#keptMs = Math.max(this.#keptMs, clock.now() + forMs)
     if (machine.watches === undefined) return
     // A log that started in the middle of an instance would lack its earlier changes.
@@ -276,14 +281,14 @@ export class Watches implements TurnPart {
     // Broadcast even while the client is disconnected: a replica that has restarted meanwhile does not know of it.
     if (nowMs - this.#broadcastMs > BROADCAST_MS && nowMs - this.#lastAskedMs < KEEP_MS) {
       this.#broadcastMs = nowMs
-      this.#options.broadcast()
+      this.#member.options.notices?.broadcast(WATCHED)
     }
     for (const waiting of this.#checking) {
       if (!this.#isFreshFor(waiting)) break
       this.#endWait(waiting)
     }
     if (log.end === this.#checkedAt && nowMs < this.dueMs) return
-    const { clock } = this.#options
+    const { clock } = this.#member.options
     const endMs = clock.now() + SLICE_MS
     const isNews = log.end !== this.#checkedAt
     this.#checkedAt = log.end
@@ -337,7 +342,7 @@ export class Watches implements TurnPart {
 
   /** Whether the buffered response may be sent. If not, there will be another turn when the memory budget has room. */
   #claimRoom(): boolean {
-    const { memoryBudget } = this.#options
+    const { memoryBudget } = this.#member.options
     if (this.#out.length <= memoryBudget.smallBytes) return true
     this.#room ??= memoryBudget.reserveReply(() => this.#reschedule())
     if (this.#room.isWaiting) return false
@@ -388,7 +393,7 @@ export class Watches implements TurnPart {
   })
 
   #begin(): void {
-    const { random, logBytes = LOG_BYTES } = this.#options
+    const { random, logBytes = LOG_BYTES } = this.#member.options
     this.#end()
     this.#name = Math.floor(random() * 2 ** 32)
       .toString(16)
@@ -401,7 +406,7 @@ export class Watches implements TurnPart {
     this.#keys.changed = this.#listener
     this.#now = null
     this.#checkedAt = -1
-    log.enter(this.#options.epoch, this.#options.core.executed)
+    log.enter(this.#member.epoch, this.#member.core.executed)
     this.#log = log
   }
 
@@ -416,7 +421,7 @@ export class Watches implements TurnPart {
     const end = { seen: now, log: this.#name, position: log.end, after: null, span: log.spans[0] as Span }
     if (token === FROM_NOW) return end
     if (token === FROM_PRESENT) return { ...end, after: NOTHING }
-    const clusterId = this.#options.clusterId()
+    const clusterId = this.#member.clusterId ?? ''
     for (const span of log.spans) {
       const position = decodeWatchToken(token, { epoch: span.epoch, clusterId }, span.evicted.vector.length)
       if (position === null) continue
@@ -446,7 +451,7 @@ export class Watches implements TurnPart {
 
   /** The instances that have executed here, up to the end of the log. */
   #executedAt(log: ChangeLog): Executed {
-    if (this.#now?.position !== log.end) this.#now = { position: log.end, executed: this.#options.core.executed.runs }
+    if (this.#now?.position !== log.end) this.#now = { position: log.end, executed: this.#member.core.executed.runs }
     return this.#now.executed
   }
 
@@ -513,7 +518,8 @@ export class Watches implements TurnPart {
    * executed.
    */
   #readKeys(prefix: Uint8Array, cursor: Cursor, log: ChangeLog, endMs: number): Cursor {
-    const { executor, clock } = this.#options
+    const { executor } = this.#member
+    const { clock } = this.#member.options
     const isNow = cursor.position === log.end && contains(this.#executedAt(log), cursor.seen)
     if (!isNow || executor.unfinished !== null || this.#out.length >= RESPONSE_BYTES) return cursor
     for (const _ of this.#keys.order(prefix) ?? []) {
@@ -535,7 +541,7 @@ export class Watches implements TurnPart {
   /** Schedules another turn, because work remains even without new changes. */
   #reschedule(): void {
     this.#checkedAt = -1
-    this.#options.arm()
+    this.#member.arm()
   }
 
   #writeMark(type: ChangeType): void {
@@ -552,7 +558,7 @@ export class Watches implements TurnPart {
   }
 
   #response(request: WatchRequest, cursor: Cursor, log: ChangeLog): GroupResponse {
-    const token = encodeWatchToken({ epoch: cursor.span.epoch, clusterId: this.#options.clusterId() }, cursor)
+    const token = encodeWatchToken({ epoch: cursor.span.epoch, clusterId: this.#member.clusterId ?? '' }, cursor)
     const results = this.#results
     results.beginGroup()
     const result = results.begin()
@@ -563,7 +569,7 @@ export class Watches implements TurnPart {
     results.endGroup()
     const isComplete = cursor.position === log.end && cursor.after === null
     // The client counts the age from when it sent the request.
-    const ageMs = this.#isFreshFor(request) ? 0 : this.#options.freshness.ageMs
+    const ageMs = this.#isFreshFor(request) ? 0 : this.#member.freshness.ageMs
     return { outcome: 'done', results: results.take(), ageMs: isComplete ? ageMs : null }
   }
 }

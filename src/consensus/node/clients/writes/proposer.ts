@@ -5,7 +5,6 @@ import type { CoreHandle } from '../../../../core/protocol/handle.ts'
 import { type Batch, batchBytes, LARGE_BATCH_BYTES } from '../../../../core/protocol/messages.ts'
 import type { GroupReports } from '../../../execution/allowance.ts'
 import { groupSize } from '../../../execution/groups.ts'
-import type { ExceededCounts } from '../../../execution/results.ts'
 import { Admission, type Gate } from '../../../flow/admission.ts'
 import { less } from '../../../flow/miscounts.ts'
 import { SyncTime } from '../../../flow/sync-time.ts'
@@ -13,14 +12,19 @@ import type { WriteRoom } from '../../../flow/uploads.ts'
 import type { Metrics } from '../../../metrics/metrics.ts'
 import { isCutOff } from '../../base/not-ready.ts'
 import { type GroupResponse, notReadyRefusal } from '../../base/requests.ts'
-import type { PartOptions } from '../../base/turn-part.ts'
-import { BatchQueue, type BatchQueueOptions, type QueuedBatch } from './batches/batch-queue.ts'
+import type { ClusterShares } from '../../base/shares.ts'
+import type { MemberParts, PartOptions } from '../../base/turn-part.ts'
+import type { BacklogMemory } from '../../limits/backlog-memory.ts'
+import type { BatchQueueParts } from './batches/batch-queue.ts'
+import { BatchQueue, type QueuedBatch } from './batches/batch-queue.ts'
 import { blockedKeys } from './batches/blocked-keys.ts'
 import { LargeWrites } from './batches/large-writes.ts'
 import { Overtaking } from './batches/overtaking.ts'
-import { Pacer, WIDE_WINDOWS } from './batches/pacer.ts'
+import { Pacer, WIDE_WINDOWS, WINDOW } from './batches/pacer.ts'
 import { awaitedPart, WITHDRAWN } from './batches/withdrawal.ts'
-import { Forwarder, type ForwardingOptions } from './conflicts/forwarder.ts'
+import type { ForwarderParts } from './conflicts/forwarder.ts'
+import { Forwarder } from './conflicts/forwarder.ts'
+import type { HeldBatchesParts } from './conflicts/held-batches.ts'
 import { HeldBatches } from './conflicts/held-batches.ts'
 import type { Entry } from './groups/entry.ts'
 
@@ -37,18 +41,19 @@ const LAGGED = {
   message: 'the request may have been applied while this replica was lagging, so its result is not available here',
 } as const
 
-export interface ProposerOptions extends BatchQueueOptions, Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
-  readonly core: Pick<CoreHandle, 'id' | 'bootstrapped' | 'propose' | 'withdraw' | 'unexecutedWriters'>
-  /**
-   * The number of own unexecuted instances that are proposed without pacing. Free and held batches each have as many.
-   */
-  readonly window: number
-  readonly forwarding: ForwardingOptions
-  /** Returns the bytes of batches in flight from which no more are proposed; 0 stops all. Default: no limit. */
-  readonly flightBytes?: () => number
-  /** Whether a quorum has been heard since a time, in ms. By default it has. */
-  readonly hasHeardQuorum?: (sinceMs: number) => boolean
-  readonly notReady?: PartOptions['notReady']
+export interface ProposerParts
+  extends BatchQueueParts,
+    ForwarderParts,
+    HeldBatchesParts,
+    Pick<MemberParts, 'notReady'> {
+  readonly options: Pick<PartOptions, 'machine' | 'clock' | 'startNonce' | 'requestTimeoutMs' | 'maxAllowances'> & {
+    readonly shares: Pick<ClusterShares, 'linkBytes'>
+    /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
+    readonly window?: number
+  }
+  readonly core: BatchQueueParts['core'] &
+    Pick<CoreHandle, 'bootstrapped' | 'propose' | 'withdraw' | 'peers' | 'quorums'>
+  readonly backlogMemory: Pick<BacklogMemory, 'isPaused'>
 }
 
 export type Flights = Pick<
@@ -58,8 +63,6 @@ export type Flights = Pick<
 
 /** Learns how batches end. */
 interface BatchListener {
-  /** Counts the commands that exceeded a limit. */
-  readonly exceeded: ExceededCounts
   /** Called with the results of the groups of a batch, in order. */
   executed(queued: QueuedBatch, results: Uint8Array, reports: GroupReports, nowMs: number): void
   /** Called for each group of a batch that will not execute here. */
@@ -79,41 +82,39 @@ export class Proposer {
   readonly held: HeldBatches
   readonly large: LargeWrites
   readonly syncTime = new SyncTime()
-  readonly #options: ProposerOptions
+  readonly #member: ProposerParts
   readonly #listener: BatchListener
+  readonly #window: number
   readonly #admission: Admission
   readonly #pacer: Pacer
   /** The batches in flight, by own slot. */
   readonly #running = new Map<number, QueuedBatch>()
   #runningBytes = 0
 
-  constructor(options: ProposerOptions, listener: BatchListener) {
-    this.#options = options
+  constructor(member: ProposerParts, listener: BatchListener) {
+    this.#member = member
     this.#listener = listener
-    const { requestTimeoutMs, forwarding, clock } = options
-    const { steering } = forwarding
+    const { requestTimeoutMs, clock, window = WINDOW } = member.options
+    this.#window = window
     // Free and held batches may each have one in flight, so that neither kind starves the other.
-    const gate: Gate = (isIdle) =>
-      (isIdle ? 0 : this.#runningBytes) < (options.flightBytes?.() ?? Number.POSITIVE_INFINITY)
+    const gate: Gate = (isIdle) => (isIdle ? 0 : this.#runningBytes) < this.#flightBytes
     this.#admission = new Admission(requestTimeoutMs, gate)
-    this.large = new LargeWrites(this.#admission, options)
-    this.#pacer = new Pacer(options)
-    this.forwarder = new Forwarder({
-      ...forwarding,
-      exceeded: listener.exceeded,
+    this.large = new LargeWrites(this.#admission, { window, requestTimeoutMs })
+    this.#pacer = new Pacer(member)
+    this.forwarder = new Forwarder(member, {
       leftOut: (whole, part) => this.#leftOut(whole, part),
       executed: (queued, results, reports) => this.#finish(queued, results, clock.now(), reports),
     })
-    this.held = new HeldBatches({
-      ...options,
+    this.held = new HeldBatches(member, {
+      window,
       gate,
-      steering,
+      flightBytes: () => this.#flightBytes,
       forwarder: this.forwarder,
       running: this.#running,
       awaited: (queued) => this.#awaited(queued),
       propose: (queued, nowMs) => this.#propose(queued, nowMs),
     })
-    this.queue = new BatchQueue(options, {
+    this.queue = new BatchQueue(member, {
       admission: this.#admission,
       held: this.held,
       isHeld: (slot) => (this.#running.get(slot)?.route ?? 'free') !== 'free',
@@ -128,6 +129,15 @@ export class Proposer {
   /** The number of own instances that have not executed. */
   get running(): number {
     return this.#running.size
+  }
+
+  /**
+   * The bytes of batches in flight from which no more are proposed; 0 stops all. The links to a quorum are never full
+   * then, so the batches that a commit needs are not dropped.
+   */
+  get #flightBytes(): number {
+    const { options, core, backlogMemory } = this.#member
+    return backlogMemory.isPaused ? 0 : options.shares.linkBytes(core.quorums.replicas)
   }
 
   turn(nowMs: number): void {
@@ -163,7 +173,7 @@ export class Proposer {
    * waits.
    */
   withdraw(): void {
-    for (const slot of this.#running.keys()) this.#options.core.withdraw(slot)
+    for (const slot of this.#running.keys()) this.#member.core.withdraw(slot)
     this.held.dropCopies()
   }
 
@@ -172,18 +182,18 @@ export class Proposer {
     queue.overtaking =
       this.#isFirstAdmitted && held.admission.isOpen()
         ? null
-        : new Overtaking([...this.#running.values(), ...queue.closed, ...held.batches], this.#options.window)
+        : new Overtaking([...this.#running.values(), ...queue.closed, ...held.batches], this.#window)
   }
 
   #propose(queued: QueuedBatch, nowMs: number): void {
-    const { core, forwarding, clock } = this.#options
+    const { core, options } = this.#member
     const { batch, route } = queued
     // Across regions, a proposal to only the nearest quorum (thrifty) is slow if one of those members fails. Only
     // likely conflicts justify that risk.
-    const mayBeThrifty = route !== 'free' || forwarding.steering.peers.floorMs === 0
+    const mayBeThrifty = route !== 'free' || core.peers.floorMs === 0
     queued.proposedMs = nowMs
-    queued.idleMs = clock.idle?.() ?? nowMs
-    if (forwarding.steering.peers.floorMs > 0) this.large.proposed(queued)
+    queued.idleMs = options.clock.idle?.() ?? nowMs
+    if (core.peers.floorMs > 0) this.large.proposed(queued)
     this.#runningBytes += batchBytes(batch)
     this.#running.set(core.propose(batch, mayBeThrifty).slot, queued)
   }
@@ -195,7 +205,7 @@ export class Proposer {
     this.#running.delete(slot)
     this.#runningBytes = less(this.#runningBytes, batchBytes(queued.batch), 'bytes in flight')
     if (queued.route !== 'free') this.held.running--
-    if (this.large.work > 0) this.large.ended(queued, this.#options.clock.now())
+    if (this.large.work > 0) this.large.ended(queued, this.#member.options.clock.now())
     return queued
   }
 
@@ -229,7 +239,7 @@ export class Proposer {
         if (isNewer(entries[index] as Entry) && keys.interferes(footprintOf(batch.commands.subarray(at)))) return true
     }
     const batch = { footprint, commands: new Uint8Array(0) }
-    return blockedKeys({ batch, ends: [] }, this.#options.core, () => false).size > 0
+    return blockedKeys({ batch, ends: [] }, this.#member.core, () => false).size > 0
   }
 
   /** Whether the batch of an own instance was built here, and so consists of validated groups. */
@@ -242,8 +252,8 @@ export class Proposer {
     const queued = this.#takeRunning(slot)
     // Only a free batch shows the time of the disks: a held one also waits for its dependencies.
     if (queued?.route === 'free') {
-      const { clock, forwarding } = this.#options
-      const { floorMs } = forwarding.steering.peers
+      const { clock } = this.#member.options
+      const { floorMs } = this.#member.core.peers
       const idleMs = (clock.idle?.() ?? nowMs) - queued.idleMs
       this.syncTime.add(nowMs - (queued.proposedMs as number) - floorMs, idleMs - floorMs)
     }
@@ -252,7 +262,7 @@ export class Proposer {
 
   #finish(queued: QueuedBatch, results: Uint8Array, nowMs: number, reports: GroupReports): void {
     const { batch, route, work } = queued
-    const { contention } = this.#options.forwarding.steering
+    const { contention } = this.#member.steering
     const admission = route === 'free' ? this.#admission : this.held.admission
     admission.executed(work, queued.proposedMs as number, nowMs, results.length)
     if (this.queue.overtaking !== null && !this.hasWork) this.#updateOvertaking()
@@ -328,18 +338,18 @@ export class Proposer {
   get room(): WriteRoom {
     const isHeld = !this.held.isEmpty || this.held.running > 0
     const { work, limit, flightMs } = (isHeld ? this.held.admission : this.#admission).load
-    const maxBytes = Math.min(limit, this.#options.flightBytes?.() ?? limit)
+    const maxBytes = Math.min(limit, this.#flightBytes)
     return { bytes: 1.5 * maxBytes - Math.min(work, maxBytes), flightMs }
   }
 
   /** Whether a free batch may be proposed. One window always remains for held batches. */
   #mayPropose(nowMs: number): boolean {
     if (!this.#isFirstAdmitted && !this.#isFirstExempt) return false
-    const { window, forwarding } = this.#options
+    const window = this.#window
     const count = this.#running.size - this.held.running
     if (count < window) return true
     const size = WIDE_WINDOWS * window - Math.max(this.held.running, window)
-    return this.#pacer.allows(count, size, forwarding.steering.peers.floorMs, nowMs)
+    return this.#pacer.allows(count, size, this.#member.core.peers.floorMs, nowMs)
   }
 
   /** Whether admission control has room for the first free batch. */
@@ -352,7 +362,7 @@ export class Proposer {
     const [first] = this.queue.closed
     // Internal commands are exempt, because they may free the memory that clients are waiting for. So are small groups
     // that overtake large ones, unless proposals are stopped altogether.
-    return first?.ofClients === false || (first?.overtakes === true && this.#options.flightBytes?.() !== 0)
+    return first?.ofClients === false || (first?.overtakes === true && this.#flightBytes !== 0)
   }
 
   /**
@@ -360,16 +370,17 @@ export class Proposer {
    * but wait until the quorum returns, or fail over once it counts as lost.
    */
   isStalled(nowMs: number): boolean {
-    return this.#options.hasHeardQuorum?.(nowMs - SILENT_MS) === false
+    const { peers, quorums } = this.#member.core
+    return peers.countHeard(nowMs - SILENT_MS) < quorums.slow
   }
 
   /** Refuses the batches that have been queued for too long. */
   shed(nowMs: number): void {
     while (!this.queue.isEmpty || !this.held.isEmpty) {
-      if (this.isStalled(nowMs) && this.#options.notReady?.() === null) return
+      if (this.isStalled(nowMs) && this.#member.notReady === null) return
       const overdue = this.queue.takeOverdue(nowMs) ?? (this.held.isEmpty ? null : this.held.takeOverdue(nowMs))
       if (overdue === null) return
-      const reason = this.#options.notReady?.()
+      const reason = this.#member.notReady
       const refusal = isCutOff(reason) ? notReadyRefusal(reason) : BUSY
       for (const entry of overdue.entries) this.#listener.lost(entry, refusal)
     }

@@ -31,27 +31,31 @@ function openReads(machine: StateMachine = new KeyValueMachine()) {
     asked: [] as readonly OwnedRead[],
     submit: (keys: readonly string[], respond: Respond) =>
       opened.reads.submit(encodeGroup(keys.map((key) => getCommand(key))), 0, null, respond),
-    reads: new Reads({
-      maxAllowances: new MaxAllowances(COMMAND_LIMITS),
-      memoryBudget: testBudget({ requestTimeoutMs: 1e9 }),
-      core: {
-        read(reads: readonly OwnedRead[]) {
-          opened.asked = reads
+    reads: new Reads(
+      {
+        options: {
+          maxAllowances: new MaxAllowances(COMMAND_LIMITS),
+          memoryBudget: testBudget({ requestTimeoutMs: 1e9 }),
+          machine,
+          clock: realClock,
+          requestTimeoutMs: 1e9,
         },
-        countUnwritten: () => 0,
-        unexecutedWriters: () => new Float64Array(0),
-        executed: { vector: [] },
-        peers: { floorMs: 0 },
+        core: {
+          read(reads: readonly OwnedRead[]) {
+            opened.asked = reads
+          },
+          countUnwritten: () => 0,
+          unexecutedWriters: () => new Float64Array(0),
+          executed: { vector: [] },
+          peers: { floorMs: 0 },
+        },
+        expiries: { stampTime: () => null, seesDue: () => false },
+        listings: { holds: () => false },
+        readUpTo() {},
+        arm() {},
       },
-      machine,
-      readUpTo() {},
-      seesDue: () => false,
-      toLog: () => assert.unreachable('a read went through the log'),
-      time: () => null,
-      clock: realClock,
-      arm: () => {},
-      requestTimeoutMs: 1e9,
-    }),
+      () => assert.unreachable('a read went through the log'),
+    ),
   }
   return opened
 }

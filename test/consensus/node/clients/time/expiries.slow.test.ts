@@ -5,7 +5,7 @@ import { encodeGroup, GROUP_COUNT_AT } from '../../../../../src/consensus/execut
 import type { MachineExpiries } from '../../../../../src/consensus/execution/machine.ts'
 import { onlyResult } from '../../../../../src/consensus/execution/results.ts'
 import { ANY_REQUESTER, type Consistency, type Respond } from '../../../../../src/consensus/node/base/requests.ts'
-import { Expiries, type ExpiriesOptions, NO_EXPIRIES } from '../../../../../src/consensus/node/clients/time/expiries.ts'
+import { Expiries, type ExpiriesParts, NO_EXPIRIES } from '../../../../../src/consensus/node/clients/time/expiries.ts'
 import { EpaxosError, type ErrorCode } from '../../../../../src/core/base/errors.ts'
 import { ResultOutcome, readResult } from '../../../../../src/store/encoding/command-results.ts'
 import { getCommand, incrementCommand, putCommand } from '../../../../../src/store/encoding/commands.ts'
@@ -95,18 +95,19 @@ test('a replica that is down delays the expiries it is responsible for by half a
 /** The expiries of a single member, at which something is always due. */
 function expiriesOf(
   given: Partial<MachineExpiries>,
-  submit: ExpiriesOptions['proposals']['submit'],
+  submit: ExpiriesParts['proposals']['submit'],
   now = () => 1,
   farthestMs = 0,
 ): Expiries {
   return new Expiries({
-    machine: { timestamps: { stamp: () => {}, expiries: { ...NO_EXPIRIES, nextMs: 0, ...given } } },
+    options: {
+      machine: { timestamps: { stamp: () => {}, expiries: { ...NO_EXPIRIES, nextMs: 0, ...given } } },
+      clock: { now },
+      requestTimeoutMs: 2000,
+    },
     time: { now, passed: now },
-    clock: { now },
-    core: { id: 0, peers: { alive: () => true, farthestMs } },
-    members: 1,
-    requestTimeoutMs: 2000,
-    notReady: () => null,
+    core: { id: 0, quorums: { replicas: 1 }, peers: { alive: () => true, farthestMs } },
+    notReady: null,
     arm: () => {},
     proposals: { submit },
   })

@@ -13,8 +13,11 @@ const test = suite('requests that wait for the agreed time')
 function pausedDuringRelease(machine = new KeyValueStore()) {
   const state = { nowMs: 0, isKnown: false, events: [] as string[] }
   const hold = new TimeHold({
-    machine,
-    clock: { now: () => state.nowMs, wall: () => 1e12 } as never,
+    options: {
+      machine,
+      clock: { now: () => state.nowMs, wall: () => 1e12 } as never,
+      requestTimeoutMs: 2000,
+    },
     time: {
       now: () => (state.isKnown ? 1e12 : null),
       get knownUntilMs() {
@@ -24,9 +27,8 @@ function pausedDuringRelease(machine = new KeyValueStore()) {
         return !state.isKnown
       },
     },
-    notReady: () => null,
+    notReady: null,
     arm: () => {},
-    requestTimeoutMs: 2000,
   })
   for (const name of ['a', 'b', 'c']) {
     const group = encodeGroup([dataCommand('expire', [name], ['1'])])

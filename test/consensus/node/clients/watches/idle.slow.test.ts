@@ -36,15 +36,16 @@ class Peer {
       core: this,
       freshness: { ageMs: null, freshMs: null, want() {}, hurry() {} },
       executor: { unfinished: null },
-      machine: this.#store,
-      clock: { ...realClock, now },
-      memoryBudget: testBudget(),
-      random: () => name++ / 100,
+      options: {
+        machine: this.#store,
+        clock: { ...realClock, now },
+        memoryBudget: testBudget(),
+        random: () => name++ / 100,
+        logBytes,
+      },
       epoch: 1,
-      clusterId: () => 'ab'.repeat(16),
+      clusterId: 'ab'.repeat(16),
       arm: () => {},
-      broadcast: () => {},
-      logBytes,
     })
     this.watches.keep()
   }

@@ -90,15 +90,16 @@ class Peer {
             return peer.#unfinished === null ? null : { row: 0, slot: 1 }
           },
         },
-        machine: this.store,
-        clock: realClock,
-        memoryBudget: testBudget(),
-        random: () => random.below(2 ** 30) / 2 ** 30,
+        options: {
+          machine: this.store,
+          clock: realClock,
+          memoryBudget: testBudget(),
+          random: () => random.below(2 ** 30) / 2 ** 30,
+          logBytes,
+        },
         epoch: this.epoch,
-        clusterId: () => 'ab'.repeat(16),
+        clusterId: 'ab'.repeat(16),
         arm: () => {},
-        broadcast: () => {},
-        logBytes,
       })
     this.watches = this.#newWatches()
   }

@@ -1,3 +1,4 @@
+import { createHmac } from 'node:crypto'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { COMMAND_LIMITS } from '../../../../../src/consensus/execution/allowance.ts'
@@ -15,7 +16,7 @@ import {
   type Respond,
   whenSettled,
 } from '../../../../../src/consensus/node/base/requests.ts'
-import { Proposals } from '../../../../../src/consensus/node/clients/writes/proposals.ts'
+import { WINDOW } from '../../../../../src/consensus/node/clients/writes/batches/pacer.ts'
 import { WriteLimits } from '../../../../../src/consensus/node/limits/write-limits.ts'
 import { fromLatin1 } from '../../../../../src/core/base/bytes.ts'
 import { hashed, hashKey } from '../../../../../src/core/engine/footprint.ts'
@@ -24,13 +25,11 @@ import type { Batch } from '../../../../../src/core/protocol/messages.ts'
 import { putCommand } from '../../../../../src/store/encoding/commands.ts'
 import { KeyValueMachine } from '../../../../../src/store/key-value/machine.ts'
 import { utf8 } from '../../../../store/support.ts'
-import { onLan } from '../../../../support/clusters/lan.ts'
-import { testBudget } from '../../../../support/clusters/test-budget.ts'
+import { proposalsOnLan } from '../../../../support/clusters/lan.ts'
 import { throws } from '../../../../support/throws.ts'
 
 const test = suite('proposals of clients')
 
-const WINDOW = 16
 const TIMEOUT_MS = 1000
 
 class Client {
@@ -40,11 +39,11 @@ class Client {
   /** Words of the footprints of what was proposed. */
   #words: number[] = []
   readonly limits = new WriteLimits({ has: () => true, areFinal: () => false }, false)
-  readonly proposals = new Proposals({
+  readonly longCommands = { awakeMs: 0 }
+  readonly proposals = proposalsOnLan({
     core: {
       id: 2,
-      bootstrapped: true,
-      withdraw: () => {},
+      slot: 2 ** 40 + 7,
       unexecutedWriters: (keys) => this.#writersOf(keys),
       propose: (batch: Batch) => {
         this.#words.push(batch.footprint.length)
@@ -52,24 +51,14 @@ class Client {
         return new Instance(2, ++this.slot)
       },
     },
-    machine: new KeyValueMachine(),
-    time: () => null,
-    clock: realClock,
-    arm: () => {},
-    window: WINDOW,
-    forwarding: onLan(),
-    requestTimeoutMs: TIMEOUT_MS,
+    options: {
+      machine: new KeyValueMachine(),
+      clock: realClock,
+      requestTimeoutMs: TIMEOUT_MS,
+      maxAllowances: new MaxAllowances(COMMAND_LIMITS),
+    },
     limits: this.limits,
-    maxAllowances: new MaxAllowances(COMMAND_LIMITS),
-    memoryBudget: testBudget({ requestTimeoutMs: TIMEOUT_MS }),
-    sessions: { isUsed: () => false },
-    nameParts: (count) => ({
-      row: 2,
-      slot: 2 ** 40 + 7,
-      count,
-      epoch: 0,
-      tail: Buffer.from('a1b2c3d4e5f60718', 'hex'),
-    }),
+    longCommands: this.longCommands,
   })
 
   /** Instances that have not executed, `row.slot`, by the key that they write. */
@@ -90,6 +79,7 @@ class Client {
       keys.map((key) => putCommand(`{${key}}`, 'v')),
       session,
     )
+    this.longCommands.awakeMs = nowMs
     this.proposals.submit(group, nowMs, (response: GroupResponse) => this.responses.push(response.outcome))
   }
 
@@ -211,9 +201,14 @@ test('each opened session gets a unique name from row, slot, count and cluster',
     names.push(Buffer.from(fromLatin1(reader.session())).toString('hex'))
   }
   const slot = '000107000000'
+  const tailOf = (count: number) =>
+    createHmac('sha256', new Uint8Array(16))
+      .update(`cluster 2 0 ${2 ** 40 + 7} ${count}`)
+      .digest('hex')
+      .slice(0, 16)
   assert.equal(
     names,
-    ['00000000', '01000000', '02000000'].map((count) => `0002${slot}${count}00000000a1b2c3d4e5f60718`),
+    [0, 1, 2].map((count) => `0002${slot}0${count}00000000000000${tailOf(count)}`),
   )
 })
 
@@ -243,7 +238,10 @@ test('while the oldest command has waited for long, new ones are refused, and re
 test('a queue that large groups have filled still admits small ones, up to a fraction of its bytes', () => {
   const client = stalled()
   const large = encodeGroup([putCommand('large', new Uint8Array(100_000))])
-  const submitLarge = (nowMs: number) => client.proposals.submit(large, nowMs, () => {})
+  const submitLarge = (nowMs: number) => {
+    client.longCommands.awakeMs = nowMs
+    client.proposals.submit(large, nowMs, () => {})
+  }
   for (let i = 0; i < 10; i++) submitLarge(0)
   client.propose()
   const lateMs = TIMEOUT_MS / 4 + 1

@@ -5,13 +5,11 @@ import { encodeGroup, type GroupOptions } from '../../../../../src/consensus/exe
 import { realClock } from '../../../../../src/consensus/node/base/clock.ts'
 import { MaxAllowances } from '../../../../../src/consensus/node/base/max-allowances.ts'
 import type { Requester, Respond } from '../../../../../src/consensus/node/base/requests.ts'
-import { Proposals } from '../../../../../src/consensus/node/clients/writes/proposals.ts'
 import type { Grant } from '../../../../../src/consensus/node/limits/memory-limit.ts'
 import { WriteLimits } from '../../../../../src/consensus/node/limits/write-limits.ts'
 import { Instance } from '../../../../../src/core/protocol/instance.ts'
 import type { Batch } from '../../../../../src/core/protocol/messages.ts'
-import { onLan } from '../../../../support/clusters/lan.ts'
-import { testBudget } from '../../../../support/clusters/test-budget.ts'
+import { proposalsOnLan } from '../../../../support/clusters/lan.ts'
 import { MeteredMachine, type Needs, needing, statusesOf } from '../../../../support/machines/metered-machine.ts'
 import { freshSeed, Random } from '../../../../support/random.ts'
 import { from } from '../../../execution/pair.ts'
@@ -39,11 +37,11 @@ class Proposer {
   readonly responses: string[] = []
   readonly log: Replica
   readonly limits = new WriteLimits({ has: () => true, areFinal: () => false }, false)
-  readonly proposals = new Proposals({
+  readonly longCommands = { awakeMs: 0 }
+  readonly proposals = proposalsOnLan({
     core: {
       id: 0,
-      bootstrapped: true,
-      withdraw: () => {},
+      slot: 0,
       unexecutedWriters: () => new Float64Array(0),
       propose: (batch) => {
         this.journalBytes += batch.commands.length
@@ -51,18 +49,15 @@ class Proposer {
         return new Instance(0, this.instances)
       },
     },
-    machine: new MeteredMachine(),
-    time: () => null,
-    clock: { ...realClock, now: () => this.nowMs },
-    arm: () => {},
-    window: 16,
-    forwarding: onLan(),
-    requestTimeoutMs: TIMEOUT_MS,
+    options: {
+      machine: new MeteredMachine(),
+      clock: { ...realClock, now: () => this.nowMs },
+      requestTimeoutMs: TIMEOUT_MS,
+      maxAllowances: new MaxAllowances({ maxCommandWorkMs: 1, maxCommandMemoryBytes: MIB, maxReplyBytes: MIB }),
+    },
     limits: this.limits,
-    sessions: { isUsed: (name, number): boolean => this.log.executor.sessions.isUsed(name, number) },
-    nameParts: () => assert.unreachable() as never,
-    maxAllowances: new MaxAllowances({ maxCommandWorkMs: 1, maxCommandMemoryBytes: MIB, maxReplyBytes: MIB }),
-    memoryBudget: testBudget({ requestTimeoutMs: TIMEOUT_MS }),
+    longCommands: this.longCommands,
+    isUsed: (name, number): boolean => this.log.executor.sessions.isUsed(name, number),
     grants: {
       grant: (wanted) => {
         if (this.room === null) return null
@@ -103,6 +98,7 @@ class Proposer {
       )
     }
     this.nowMs += ms
+    this.longCommands.awakeMs = this.nowMs
     this.proposals.turn(this.nowMs)
     this.proposals.poll(this.nowMs)
     this.proposals.responses.run(UNLIMITED)

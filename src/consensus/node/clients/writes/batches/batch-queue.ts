@@ -7,7 +7,8 @@ import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import type { Admission } from '../../../../flow/admission.ts'
 import { REPLICA_ITSELF } from '../../../base/requests.ts'
 import { Entry } from '../groups/entry.ts'
-import { BatchBuilder, type BatchBuilderOptions, type FullBatch } from './batching.ts'
+import type { BatchBuilderParts } from './batching.ts'
+import { BatchBuilder, type FullBatch } from './batching.ts'
 import { blockedKeys } from './blocked-keys.ts'
 import { isNegligible, type Overtaking } from './overtaking.ts'
 import type { Part, Route } from './splitting.ts'
@@ -74,13 +75,15 @@ export function queuedBatch(
   }
 }
 
-export interface BatchQueueOptions extends BatchBuilderOptions {
-  readonly core: Pick<CoreStatus, 'id' | 'unexecutedWriters'>
-  /** A group that must execute before the group of a client, in the same batch; null for none. */
-  readonly before?: (group: Uint8Array, isRepeated: boolean) => Uint8Array | null
+export interface BatchQueueParts extends BatchBuilderParts {
+  readonly core: Pick<CoreStatus, 'id' | 'slot' | 'unexecutedWriters'>
+  readonly expiries: BatchBuilderParts['expiries'] & {
+    /** Returns the expiries that must execute before the group of a client, in the same batch; null for none. */
+    before(group: Uint8Array, isRepeated: boolean): Uint8Array | null
+  }
 }
 
-interface QueueParts {
+interface QueueOptions {
   readonly admission: Admission
   /** The queue of the batches that wait for other replicas, or are forwarded to one. */
   readonly held: {
@@ -105,9 +108,9 @@ export class BatchQueue {
   isEmpty = true
   /** Decides which small groups may go ahead of the waiting batches; null unless admission control holds those back. */
   overtaking: Overtaking | null = null
-  readonly #options: BatchQueueOptions
+  readonly #member: BatchQueueParts
   readonly #admission: Admission
-  readonly #parts: QueueParts
+  readonly #options: QueueOptions
   readonly #builder: BatchBuilder
   /** The entries of the batch that is being filled, and its {@link QueuedBatch.sinceMs}. */
   #entries: Entry[] = []
@@ -119,11 +122,11 @@ export class BatchQueue {
   #closedBytes = 0
   #closedWork = 0
 
-  constructor(options: BatchQueueOptions, parts: QueueParts) {
+  constructor(member: BatchQueueParts, options: QueueOptions) {
+    this.#member = member
+    this.#admission = options.admission
     this.#options = options
-    this.#admission = parts.admission
-    this.#parts = parts
-    this.#builder = new BatchBuilder(options)
+    this.#builder = new BatchBuilder(member)
   }
 
   get bytes(): number {
@@ -144,7 +147,7 @@ export class BatchQueue {
    * also among the held ones.
    */
   get pipelineRoom(): number {
-    const room = Math.min(this.#admission.pipelineRoom(this.#closedWork), this.#parts.held.pipelineRoom)
+    const room = Math.min(this.#admission.pipelineRoom(this.#closedWork), this.#options.held.pipelineRoom)
     return room - this.#builder.work
   }
 
@@ -172,7 +175,7 @@ export class BatchQueue {
     const admittedBy = this.overtaking?.admit(group.length) === true ? this.overtaking : null
     if (this.#builder.length > 0 && (admittedBy !== this.#admittedBy || this.#isFull(group, nowMs))) this.close()
     this.#admittedBy = admittedBy
-    const first = this.#options.before?.(group, isStamped) ?? null
+    const first = this.#member.expiries.before(group, isStamped)
     if (first !== null) {
       this.#builder.add(this.#prepareSomewhere(first), first.length, null, true)
       this.#entries.push(new Entry([], null, Number.POSITIVE_INFINITY, REPLICA_ITSELF))
@@ -212,7 +215,7 @@ export class BatchQueue {
   /** Adds a batch that became a no-op, before all newer ones. */
   addAgain(queued: QueuedBatch): void {
     if (queued.route === 'free') this.#insertByOrder(queued)
-    else this.#parts.held.add(queued)
+    else this.#options.held.add(queued)
   }
 
   /** Closes the current batch if its groups may overtake. */
@@ -226,14 +229,14 @@ export class BatchQueue {
    */
   close(): void {
     if (this.#builder.length === 0) return
-    const { held, isHeld } = this.#parts
+    const { held, isHeld } = this.#options
     const [{ work }, entries, sinceMs] = [this.#builder, this.#entries, this.#sinceMs]
     const fullBatch = this.#builder.take()
     this.#entries = []
     this.#sinceMs = null
     const small = this.#admittedBy?.split(fullBatch, [...this.#closed, ...held.batches])
     if (small?.[0]?.route === 'free') return this.#addParts(small, entries, sinceMs, true)
-    const blocked = blockedKeys(fullBatch, this.#options.core, isHeld)
+    const blocked = blockedKeys(fullBatch, this.#member.core, isHeld)
     const isBarrier = (fullBatch.batch.footprint[0] as number) >= EVERYTHING
     if (held.isEmpty && blocked.size === 0 && (isBarrier || !held.isSteering)) {
       return this.#insert(queuedBatch(fullBatch.batch, entries, 'free', work, sinceMs), this.#closed.length)
@@ -252,7 +255,7 @@ export class BatchQueue {
     for (const part of parts) {
       const own = part.groups.map((i) => entries[i] as Entry)
       const queued = queuedBatch(part.batch, own, part.route, part.work, sinceMs)
-      if (part.route !== 'free') this.#parts.held.add(queued)
+      if (part.route !== 'free') this.#options.held.add(queued)
       else if (overtakes) this.#insertByOrder({ ...queued, order: FIRST_ORDER + queued.order, overtakes })
       else this.#insert(queued, this.#closed.length)
     }
@@ -327,7 +330,7 @@ export class BatchQueue {
   /** Whether the current batch must be closed before the group is added. */
   #isFull(group: Uint8Array, nowMs: number): boolean {
     if (this.#builder.isFull(group.length)) return true
-    const { held } = this.#parts
+    const { held } = this.#options
     const { work } = this.#builder
     if (work > this.#admission.maxBatchWork || (!held.isEmpty && work > held.admission.maxBatchWork)) return true
     return nowMs - (this.#sinceMs ?? nowMs) > this.#admission.queueTimeoutMs * BATCH_SPAN

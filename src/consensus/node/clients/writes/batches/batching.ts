@@ -1,5 +1,7 @@
+import { createHmac } from 'node:crypto'
 import { Slab } from '../../../../../core/base/slab.ts'
 import { FootprintBuilder, MAX_FOOTPRINT_KEYS } from '../../../../../core/engine/footprint.ts'
+import type { CoreStatus } from '../../../../../core/protocol/handle.ts'
 import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { GroupAllowance } from '../../../../execution/allowance.ts'
 import { COMMAND_WORK } from '../../../../execution/batch-execution.ts'
@@ -11,6 +13,7 @@ import type { ExpiryChecks } from '../../../../execution/machine.ts'
 import { type PreparedGroup, prepareGroup, writeSessionKey } from '../../../../execution/prepare-group.ts'
 import { MAX_INSTANCE_RESULT_BYTES } from '../../../../execution/results.ts'
 import type { PartOptions } from '../../../base/turn-part.ts'
+import type { Incarnations } from '../../../identity/incarnations.ts'
 
 /** A batch with this many bytes is closed, so that one instance does not delay the others of its turn. */
 const BATCH_BYTES = 1 << 20
@@ -27,9 +30,15 @@ export function isFullBatch(bytes: number, keys: number, work: number): boolean 
   return bytes > BATCH_BYTES || keys > BATCH_KEYS || work > BATCH_WORK
 }
 
-export interface BatchBuilderOptions extends Pick<PartOptions, 'machine' | 'time'> {
-  /** Returns the name parts for a session that is opened here, given the number of sessions opened before. */
-  readonly nameParts: (count: number) => NameParts
+export interface BatchBuilderParts {
+  readonly options: Pick<PartOptions, 'machine' | 'startNonce'>
+  readonly epoch: number
+  readonly core: Pick<CoreStatus, 'id' | 'slot'>
+  readonly incarnations: Pick<Incarnations, 'clusterId'>
+  readonly expiries: {
+    /** Returns the time with which commands are stamped, in ms since 1970; null while it is unknown. */
+    readonly stampTime: () => number | null
+  }
 }
 
 /** The batch that is being filled: the concatenated groups of clients, and their footprint. */
@@ -39,7 +48,7 @@ export class BatchBuilder {
   length = 0
   /** The estimated cost of executing the batch: its bytes, plus a fixed amount for each command. */
   work = 0
-  readonly #options: BatchBuilderOptions
+  readonly #member: BatchBuilderParts
   #opened = 0
   readonly #keys = new FootprintBuilder()
   /** The position in `#keys` before the last group, to which {@link drop} returns. */
@@ -47,8 +56,8 @@ export class BatchBuilder {
   #commands = new Uint8Array(1 << 16)
   #ends: GroupEnd[] = []
 
-  constructor(options: BatchBuilderOptions) {
-    this.#options = options
+  constructor(member: BatchBuilderParts) {
+    this.#member = member
   }
 
   /** Whether the batch should be closed before a group of this size is added. */
@@ -72,10 +81,20 @@ export class BatchBuilder {
     }
     this.#commands.set(group, this.length)
     this.#mark = this.#keys.mark()
-    const { machine, nameParts, time } = this.#options
+    const { options, expiries } = this.#member
     const copy = this.#commands.subarray(this.length, end)
-    if (copy[GROUP_KIND_AT] === GroupKind.open) assignSessionName(copy, nameParts(this.#opened++ % 2 ** 32))
-    return prepareGroup(copy, machine, this.#keys, isStamped ? null : time)
+    if (copy[GROUP_KIND_AT] === GroupKind.open) assignSessionName(copy, this.#nextName())
+    return prepareGroup(copy, options.machine, this.#keys, isStamped ? null : expiries.stampTime)
+  }
+
+  /** Names a session that is opened here. The tail keeps clients from guessing the names of other sessions. */
+  #nextName(): NameParts {
+    const { options, epoch, core, incarnations } = this.#member
+    const { id: row, slot } = core
+    const count = this.#opened++ % 2 ** 32
+    const context = `${incarnations.clusterId} ${row} ${epoch} ${slot} ${count}`
+    const tail = createHmac('sha256', options.startNonce).update(context).digest().subarray(0, 8)
+    return { row, slot, count, epoch, tail }
   }
 
   /**
@@ -91,7 +110,7 @@ export class BatchBuilder {
     leads = false,
   ): void {
     if (allowance?.check) {
-      const checks = this.#options.machine.timestamps?.expiries?.checks as ExpiryChecks
+      const checks = this.#member.options.machine.timestamps?.expiries?.checks as ExpiryChecks
       declareCheck(checks, this.#commands, this.length, allowance.check, this.#keys)
     }
     const end = this.length + bytes

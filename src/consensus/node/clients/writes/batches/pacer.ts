@@ -1,19 +1,35 @@
-import type { PartOptions } from '../../../base/turn-part.ts'
+import { OPEN_PER_ROW } from '../../../../../core/protocol/liveness.ts'
+import type { MemberParts, PartOptions } from '../../../base/turn-part.ts'
 
 /** Across regions, the own unexecuted instances are limited to this many windows. */
 export const WIDE_WINDOWS = 4
 
+/**
+ * The maximum number of own unexecuted instances on a LAN, of free batches and separately of held ones; further
+ * commands wait for the next batch (protocol.md §6, bounded tails). Across regions, both share {@link WIDE_WINDOWS}.
+ */
+export const WINDOW = 16
+
+// Peers check only `OPEN_PER_ROW` open instances of a row at a time. That must cover every instance that a replica
+// leaves open, even across several restarts.
+if (4 * WIDE_WINDOWS * WINDOW > OPEN_PER_ROW)
+  throw new RangeError('the window must be a quarter of OPEN_PER_ROW or less')
+
 /** A paced window lasts for this many flights, so that it is not full before its first batch has executed. */
 const PACE_MARGIN = 1.15
 
+export interface PacerParts extends Pick<MemberParts, 'arm'> {
+  readonly options: Pick<PartOptions, 'clock'>
+}
+
 /** Spreads a large window over the time of a flight. Otherwise a burst would fill it, and the next batch would wait. */
 export class Pacer {
-  readonly #options: Pick<PartOptions, 'clock' | 'arm'>
+  readonly #member: PacerParts
   #nextMs = 0
   #isArmed = false
 
-  constructor(options: Pick<PartOptions, 'clock' | 'arm'>) {
-    this.#options = options
+  constructor(member: PacerParts) {
+    this.#member = member
   }
 
   /**
@@ -28,9 +44,9 @@ export class Pacer {
     if (isDue) this.#nextMs = nowMs + (PACE_MARGIN * flightMs) / size
     else if (!this.#isArmed) {
       this.#isArmed = true
-      this.#options.clock.after(Math.ceil(this.#nextMs - nowMs), () => {
+      this.#member.options.clock.after(Math.ceil(this.#nextMs - nowMs), () => {
         this.#isArmed = false
-        this.#options.arm()
+        this.#member.arm()
       })
     }
     return isDue

@@ -1,11 +1,14 @@
 import { FootprintBuilder } from '../../../../../core/engine/footprint.ts'
 import { KeyCounts } from '../../../../../core/engine/key-counts.ts'
-import type { Batch } from '../../../../../core/protocol/messages.ts'
+import type { AnyMessage, Batch } from '../../../../../core/protocol/messages.ts'
+import { MessageType } from '../../../../../core/protocol/messages.ts'
 import type { ChainStep, GroupReports } from '../../../../execution/allowance.ts'
 import type { ForwardListener } from '../../../../execution/batch-execution.ts'
 import type { StepPosition } from '../../../../execution/chains.ts'
 import { chainKey, encodeForwarded } from '../../../../execution/chains.ts'
-import { type ExceededCounts, groupEnd, ResultWriter } from '../../../../execution/results.ts'
+import { groupEnd, ResultWriter } from '../../../../execution/results.ts'
+import type { SessionRegistry } from '../../../../execution/sessions.ts'
+import type { PartOptions } from '../../../base/turn-part.ts'
 import type { QueuedBatch } from '../batches/batch-queue.ts'
 import { joinBatches } from '../batches/splitting.ts'
 import { awaitedPart } from '../batches/withdrawal.ts'
@@ -18,19 +21,17 @@ import type { Steering } from './steering.ts'
 const TIMEOUT_MS = 500
 const TIMEOUT_ROUND_TRIPS = 4
 
-/** What a forwarder needs from its member. */
-export interface ForwardingOptions {
+export interface ForwarderParts {
+  readonly options: Pick<PartOptions, 'maxAllowances'>
+  readonly epoch: number
   readonly steering: Steering
-  /** Sends a batch to the member in this row. It may be lost. */
-  readonly send: (row: number, batch: Batch) => void
-  /** Returns an id that no replica has ever used, for a new sequence of forwarded batches. */
-  readonly newChain: () => number
-  /** Returns the time of the replicated clock by which sessions and unused chains expire, in ticks. */
-  readonly ticks: () => number
+  readonly sessions: Pick<SessionRegistry, 'ticks'>
+  readonly frames: { add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void }
+  /** Returns the id of a chain that no replica has ever used. */
+  newChain(): number
 }
 
-interface ForwarderOptions extends ForwardingOptions {
-  readonly exceeded: ExceededCounts
+interface ForwarderOptions {
   /** Called before {@link executed}, if the first copy of a batch had only a part of its groups. */
   readonly leftOut: (whole: QueuedBatch, part: QueuedBatch) => void
   /** Called when the first copy of a batch has executed. */
@@ -56,6 +57,7 @@ export class Forwarder implements ForwardListener {
   readonly keys = new KeyCounts()
   /** The commands that were forwarded, and how often this replica had to propose its own copies. */
   readonly counts = { commands: 0, fallbacks: 0 }
+  readonly #member: ForwarderParts
   readonly #options: ForwarderOptions
   readonly #results: ResultWriter
   /** The batches that have not executed here, in order. */
@@ -67,9 +69,10 @@ export class Forwarder implements ForwardListener {
   /** The value of `ticks` when the chain was last known not to have expired. */
   #openTicks = 0
 
-  constructor(options: ForwarderOptions) {
+  constructor(member: ForwarderParts, options: ForwarderOptions) {
+    this.#member = member
     this.#options = options
-    this.#results = new ResultWriter(options.exceeded)
+    this.#results = new ResultWriter(member.options.maxAllowances.exceeded)
   }
 
   get batches(): QueuedBatch[] {
@@ -92,15 +95,16 @@ export class Forwarder implements ForwardListener {
     this.#target = row
     this.keys.count(queued.batch.footprint, 1)
     this.counts.commands += commands
-    this.#options.send(row, joinBatches([forwarded.header, queued.batch]))
+    const { frames, epoch } = this.#member
+    const batch = joinBatches([forwarded.header, queued.batch])
+    frames.add([{ to: row, message: { type: MessageType.forward, epoch, batch } }])
   }
 
   /** @param oldest the first step that has not executed; undefined if all have */
   #nextStep(oldest: ChainStep | undefined): Pick<Forwarded, 'step' | 'header'> {
-    const { newChain, ticks } = this.#options
-    if (this.#last === null) this.#openTicks = ticks()
+    if (this.#last === null) this.#openTicks = this.#member.sessions.ticks
     const number = (this.#last?.number ?? 0) + 1
-    const step = { chain: this.#last?.chain ?? newChain(), number, after: (oldest?.number ?? number) - 1 }
+    const step = { chain: this.#last?.chain ?? this.#member.newChain(), number, after: (oldest?.number ?? number) - 1 }
     this.#last = step
     const keys = new FootprintBuilder()
     keys.write(chainKey(step.chain))
@@ -113,7 +117,7 @@ export class Forwarder implements ForwardListener {
     const [oldest] = this.#inFlight
     const target = this.#target
     if (oldest === undefined || target === null) return oldest !== undefined
-    const { steering } = this.#options
+    const { steering } = this.#member
     const sentMs = oldest.queued.proposedMs as number
     const isLate = nowMs - sentMs > TIMEOUT_MS + TIMEOUT_ROUND_TRIPS * steering.peers.farthestMs
     if (isLate) steering.avoid(target, nowMs)
@@ -170,7 +174,7 @@ export class Forwarder implements ForwardListener {
 
   afterCopy(reports: GroupReports): void {
     const { queued, parts } = this.#inFlight.shift() as Forwarded
-    this.#openTicks = this.#options.ticks()
+    this.#openTicks = this.#member.sessions.ticks
     this.keys.count(queued.batch.footprint, -1)
     const results = this.#results.take()
     const part = parts.length === 1 ? queued : partWith(results, parts)

@@ -4,7 +4,7 @@ import { type Batch, batchBytes, LARGE_BATCH_BYTES } from '../../../../../core/p
 import { areGroups, GroupReader } from '../../../../execution/group-reader.ts'
 import { GROUP_KIND_AT, GroupKind } from '../../../../execution/groups.ts'
 import { Admission, type Gate } from '../../../../flow/admission.ts'
-import type { PartOptions } from '../../../base/turn-part.ts'
+import type { MemberParts, PartOptions } from '../../../base/turn-part.ts'
 import { type QueuedBatch, queuedBatch } from '../batches/batch-queue.ts'
 import { type FullBatch, isFullBatch } from '../batches/batching.ts'
 import { Pacer, WIDE_WINDOWS } from '../batches/pacer.ts'
@@ -23,13 +23,17 @@ const FORWARDED_WINDOWS = 16
 
 const ALL_KEYS = { interferes: () => true }
 
-export interface HeldBatchesOptions extends Pick<PartOptions, 'clock' | 'arm' | 'requestTimeoutMs'> {
+export interface HeldBatchesParts extends Pick<MemberParts, 'arm'> {
+  readonly options: Pick<PartOptions, 'clock' | 'requestTimeoutMs'>
+  readonly steering: Steering
+}
+
+interface HeldBatchesOptions {
   readonly gate: Gate
   /** Returns the limit on the bytes of batches in flight. It also bounds the forwarded batches that wait here. */
-  readonly flightBytes?: () => number
+  readonly flightBytes: () => number
   /** The number of unexecuted instances that may be proposed from here without pacing. */
   readonly window: number
-  readonly steering: Steering
   readonly forwarder: Forwarder
   /** The own instances that have not executed, free or held. */
   readonly running: ReadonlyMap<number, QueuedBatch>
@@ -56,6 +60,7 @@ export class HeldBatches {
   /** The size of the waiting batches of clients. */
   bytes = 0
   readonly admission: Admission
+  readonly #member: HeldBatchesParts
   readonly #options: HeldBatchesOptions
   readonly #proposing: Pacer
   readonly #forwarding: Pacer
@@ -72,11 +77,12 @@ export class HeldBatches {
   readonly #copies: QueuedBatch[] = []
   #copiesBytes = 0
 
-  constructor(options: HeldBatchesOptions) {
+  constructor(member: HeldBatchesParts, options: HeldBatchesOptions) {
+    this.#member = member
     this.#options = options
-    this.admission = new Admission(options.requestTimeoutMs, options.gate)
-    this.#proposing = new Pacer(options)
-    this.#forwarding = new Pacer(options)
+    this.admission = new Admission(member.options.requestTimeoutMs, options.gate)
+    this.#proposing = new Pacer(member)
+    this.#forwarding = new Pacer(member)
   }
 
   /** The work that long pipelines may add to the waiting batches now. */
@@ -86,7 +92,8 @@ export class HeldBatches {
 
   /** Whether a new batch may be held although it interferes with nothing in flight. */
   get isSteering(): boolean {
-    const { steering, clock } = this.#options
+    const { steering } = this.#member
+    const { clock } = this.#member.options
     return steering.peers.floorMs > 0 && (steering.contention.size > 0 || steering.isFullForwarding(clock.now()))
   }
 
@@ -96,7 +103,9 @@ export class HeldBatches {
    * @param blocked its keys that wait for instances of other replicas, as the lower 32 bits of their hashes
    */
   split(fullBatch: FullBatch, blocked: ReadonlySet<number>): Part[] {
-    const { steering, forwarder, clock } = this.#options
+    const { forwarder } = this.#options
+    const { steering } = this.#member
+    const { clock } = this.#member.options
     const { contention, peers } = steering
     const nowMs = clock.now()
     const { batch, ends } = fullBatch
@@ -117,7 +126,7 @@ export class HeldBatches {
 
   /** Adds a new batch of clients, or one that became a no-op. A new batch is refused if it would wait too long. */
   add(queued: QueuedBatch): void {
-    const nowMs = this.#options.clock.now()
+    const nowMs = this.#member.options.clock.now()
     this.isEmpty = false
     queued.sinceMs ??= nowMs
     const isOverloaded = this.bytes > MAX_HELD_BYTES || this.admission.refuses(this.#work, nowMs, nowMs)
@@ -140,8 +149,8 @@ export class HeldBatches {
   receive(batch: Batch): boolean {
     const { commands } = batch
     if (commands[GROUP_KIND_AT] !== GroupKind.forwarded || !areGroups(commands, this.#group)) return false
-    const maxBytes = Math.min(MAX_HELD_BYTES, this.#options.flightBytes?.() ?? MAX_HELD_BYTES)
-    const isAccepted = this.#options.steering.isTarget && this.#copiesBytes < maxBytes
+    const maxBytes = Math.min(MAX_HELD_BYTES, this.#options.flightBytes())
+    const isAccepted = this.#member.steering.isTarget && this.#copiesBytes < maxBytes
     if (isAccepted) this.add(queuedBatch(batch, [], 'copies', 0))
     return true
   }
@@ -183,7 +192,8 @@ export class HeldBatches {
   #sendWaiting(nowMs: number, freeOrder: number): boolean {
     const [first] = this.#waiting
     if (first === undefined || first.order > freeOrder || !this.admission.isOpen()) return false
-    const { steering, forwarder } = this.#options
+    const { forwarder } = this.#options
+    const { steering } = this.#member
     const target = steering.target(nowMs)
     const isForwarded = ({ route }: QueuedBatch) => route === 'steered' && target !== null
     const isLocal = (queued: QueuedBatch) => !isForwarded(queued) && !forwarder.keys.interferes(queued.batch.footprint)
@@ -212,7 +222,8 @@ export class HeldBatches {
   }
 
   #mayPropose(nowMs: number): boolean {
-    const { window, running, steering } = this.#options
+    const { window, running } = this.#options
+    const { steering } = this.#member
     const size = WIDE_WINDOWS * window - Math.max(running.size - this.running, window)
     return this.running < window || this.#proposing.allows(this.running, size, steering.peers.floorMs, nowMs)
   }
@@ -229,7 +240,8 @@ export class HeldBatches {
   }
 
   #mayForward(row: number, nowMs: number): boolean {
-    const { window, steering, forwarder } = this.#options
+    const { window, forwarder } = this.#options
+    const { steering } = this.#member
     if (!forwarder.maySendTo(row)) return false
     const flightMs = steering.peers.of(row).distanceMs + steering.peers.floorMs
     return (

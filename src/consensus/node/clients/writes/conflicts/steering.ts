@@ -3,8 +3,10 @@ import type { Footprint } from '../../../../../core/engine/footprint.ts'
 import { allKeysOf, type KeyCounts } from '../../../../../core/engine/key-counts.ts'
 import type { InstanceView } from '../../../../../core/protocol/effects.ts'
 import { equal, union } from '../../../../../core/protocol/executed.ts'
-import type { ExecutedView, PeersView } from '../../../../../core/protocol/handle.ts'
-import type { TurnPart } from '../../../base/turn-part.ts'
+import type { CoreStatus, PeersView } from '../../../../../core/protocol/handle.ts'
+import { Refuses } from '../../../../../core/protocol/messages.ts'
+import type { Executor } from '../../../../execution/executor.ts'
+import type { MemberParts, TurnPart } from '../../../base/turn-part.ts'
 import { Contention } from './contention.ts'
 import { ForwardingCost, type Health, isHeard } from './forwarding-cost.ts'
 import { FullForwarding } from './full-forwarding.ts'
@@ -21,17 +23,14 @@ const AVOID_MS = 5000
 /** At most this many keys of a batch are looked up in the conflict index. */
 const EXAMINED_KEYS = 1024
 
-export interface SteeringOptions {
-  readonly row: number
-  readonly peers: PeersView
-  readonly engine: Pick<Engine, 'writers' | 'writersBeyond'>
-  readonly executed: ExecutedView
-  /** Whether instances may be waiting for time to execute, rather than for their dependencies. */
-  readonly isExecutionBehind: () => boolean
-  /** Whether this replica forwards batches, and proposes those of others. */
-  readonly isEnabled: boolean
-  /** Whether this replica accepts writes now. */
-  readonly acceptsWrites: () => boolean
+interface SteeringParts extends Pick<MemberParts, 'notReady'> {
+  readonly options: {
+    readonly engine: Pick<Engine, 'writers' | 'writersBeyond'>
+    /** Whether this replica forwards batches, and proposes those of others. */
+    readonly forwarding: boolean
+  }
+  readonly core: Pick<CoreStatus, 'id' | 'peers' | 'executed' | 'refuses'>
+  readonly executor: Pick<Executor, 'isBehind'>
 }
 
 /**
@@ -42,7 +41,8 @@ export interface SteeringOptions {
 export class Steering implements TurnPart {
   readonly contention = new Contention()
   readonly peers: PeersView
-  readonly #options: SteeringOptions
+  readonly #member: SteeringParts
+  readonly #row: number
   readonly #ownCost: ForwardingCost
   /** The cost that was last announced. */
   #cost = 0
@@ -57,19 +57,21 @@ export class Steering implements TurnPart {
   #idleMs = 0
   #commands = 0
 
-  constructor(options: SteeringOptions) {
-    this.#options = options
-    this.peers = options.peers
-    this.#ownCost = new ForwardingCost(options.peers)
+  constructor(member: SteeringParts) {
+    this.#member = member
+    this.#row = member.core.id
+    this.peers = member.core.peers
+    this.#ownCost = new ForwardingCost(this.peers)
   }
 
   /** Returns this member's cost for a heartbeat, as an integer in ms, or 0 if nothing should be forwarded here. */
   announceCost(health: Health, nowMs: number): number {
-    const { row, peers, isEnabled, acceptsWrites } = this.#options
+    const { core, options } = this.#member
+    const { id: row, peers } = core
     this.#cost = 0
-    if (!isEnabled || peers.floorMs === 0) return 0
+    if (!options.forwarding || peers.floorMs === 0) return 0
     const cost = this.#ownCost.update(health, nowMs)
-    if (acceptsWrites()) this.#cost = cost
+    if (this.#member.notReady === null && core.refuses(row) === Refuses.nothing) this.#cost = cost
     this.#rank(nowMs)
     const isSettledTarget = this.#ranking[0] === row && this.#rankedMs === nowMs
     this.#full.update(isSettledTarget && !this.#ownCost.isDegraded, nowMs)
@@ -77,7 +79,7 @@ export class Steering implements TurnPart {
   }
 
   #rank(nowMs: number): void {
-    const { row, peers } = this.#options
+    const { id: row, peers } = this.#member.core
     const ranking = [row, ...peers.others.filter((peer) => isHeard(peer, nowMs)).map(({ id }) => id)]
       .filter((id) => this.accepts(id))
       .sort((a, b) => this.#costOf(a) - this.#costOf(b) || a - b)
@@ -88,7 +90,7 @@ export class Steering implements TurnPart {
   }
 
   #costOf(row: number): number {
-    return row === this.#options.row ? this.#cost : this.peers.of(row).forwardingCost
+    return row === this.#row ? this.#cost : this.peers.of(row).forwardingCost
   }
 
   /** Whether this replica proposes the batches that others forward. */
@@ -98,8 +100,9 @@ export class Steering implements TurnPart {
 
   /** Returns the row of the member to which contended keys are forwarded; null if this replica proposes them itself. */
   target(nowMs: number): number | null {
-    const { row, peers, isEnabled } = this.#options
-    if (!isEnabled || peers.floorMs === 0) return null
+    const { core, options } = this.#member
+    const { id: row, peers } = core
+    if (!options.forwarding || peers.floorMs === 0) return null
     const best = this.#ranking.find((id) => this.accepts(id)) ?? row
     const isAvoided = best === this.#avoided.row && nowMs < this.#avoided.untilMs
     return best === row || isAvoided ? null : best
@@ -123,7 +126,7 @@ export class Steering implements TurnPart {
   isFullForwarding(nowMs: number): boolean {
     const target = this.target(nowMs)
     if (target !== null) return this.peers.of(target).fullForwardingMs > 0
-    return this.#ranking[0] === this.#options.row && nowMs < this.#full.untilMs
+    return this.#ranking[0] === this.#row && nowMs < this.#full.untilMs
   }
 
   /**
@@ -132,7 +135,7 @@ export class Steering implements TurnPart {
    * @param forwarded the keys of this site's forwarded batches, which also appear in another row
    */
   examine(footprint: Footprint, forwarded: KeyCounts, nowMs: number): void {
-    const { executed } = this.#options
+    const { executed } = this.#member.core
     for (const { key, row, slot } of this.#foreignWriters(footprint, executed.vector)) {
       if (!executed.has(row, slot) && !forwarded.writes(key)) this.#addConflict(key, nowMs)
     }
@@ -153,13 +156,13 @@ export class Steering implements TurnPart {
     this.#full.count(commands - this.#commands, waitedMs - detourMs)
     this.#commands = commands
     if (contention.size > 0) contention.executed(batch.footprint, nowMs)
-    if (row !== this.#options.row || deps === null || initDeps === null || equal(deps, initDeps)) return
+    if (row !== this.#row || deps === null || initDeps === null || equal(deps, initDeps)) return
     for (const { key } of this.#foreignWriters(batch.footprint, initDeps)) this.#addConflict(key, nowMs)
   }
 
   /** Yields the last instances of the other rows, outside the prefix `known`, that write a key which a batch writes. */
   *#foreignWriters(footprint: Footprint, known: Vector): Generator<{ key: number; row: number; slot: number }> {
-    const { engine } = this.#options
+    const { engine } = this.#member.options
     const [start, end] = allKeysOf(footprint).written
     const keys = footprint.subarray(start, Math.min(end, start + 2 * EXAMINED_KEYS))
     // A barrier makes no key contended, but counts as a writer of every key. The writers of a hash that no key has are
@@ -167,7 +170,7 @@ export class Steering implements TurnPart {
     const writers = engine.writersBeyond(keys, union(known, engine.writers(0, 0)))
     for (let at = 0; at < writers.length; at += 3) {
       const [index, row, slot] = [writers[at] as number, writers[at + 1] as number, writers[at + 2] as number]
-      if (row !== this.#options.row) yield { key: keys[2 * index] as number, row, slot }
+      if (row !== this.#row) yield { key: keys[2 * index] as number, row, slot }
     }
   }
 
@@ -177,7 +180,7 @@ export class Steering implements TurnPart {
   }
 
   turned(nowMs: number): void {
-    if (this.isTarget && !this.#options.isExecutionBehind()) this.#idleMs = nowMs
+    if (this.isTarget && !this.#member.executor.isBehind) this.#idleMs = nowMs
     if (this.contention.size > 0) this.contention.expire(nowMs)
   }
 }

@@ -1,15 +1,18 @@
 import type { ExpiryCheck, GroupAllowance, Halt } from '../../../../execution/allowance.ts'
 import { ReusedAllowance } from '../../../../execution/group-allowance.ts'
 import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
-import type { MemoryBudget } from '../../../../flow/memory-budget.ts'
-import type { MaxAllowances } from '../../../base/max-allowances.ts'
-import { type GrowthGrants, UNLIMITED_GRANT } from '../../../limits/memory-limit.ts'
+import type { MemberParts, PartOptions } from '../../../base/turn-part.ts'
+import type { GrowthGrants } from '../../../limits/memory-limit.ts'
 import type { WorkCredit } from '../../../limits/work-credit.ts'
 import type { Entry } from './entry.ts'
 import { WorkShares } from './work-shares.ts'
 
-/** Grants every group any growth of the state, for a replica without a memory limit. */
-const UNLIMITED_GROWTH: GrowthGrants = { grant: () => UNLIMITED_GRANT, release: () => {} }
+export interface AllowancesParts extends Pick<MemberParts, 'arm'> {
+  readonly options: Pick<PartOptions, 'maxAllowances' | 'memoryBudget'> & {
+    readonly workCredit: Pick<WorkCredit, 'waitMs'>
+  }
+  readonly grants: GrowthGrants
+}
 
 /**
  * The growth of the state that a group of this size asks for at first, in bytes. Ordinary commands and the scripts of
@@ -25,26 +28,11 @@ function usualGrowth(bytes: number, commands: number): number {
  */
 export class AttemptAllowances {
   readonly workShares = new WorkShares()
-  readonly #max: MaxAllowances
-  readonly #memory: MemoryBudget
-  readonly #wake: () => void
-  readonly #grants: GrowthGrants
-  readonly #workCredit: WorkCredit | undefined
+  readonly #member: AllowancesParts
   readonly #allowance = new ReusedAllowance()
 
-  /** @param wake called when an attempt that waits for the memory budget can be made */
-  constructor(
-    max: MaxAllowances,
-    memory: MemoryBudget,
-    wake: () => void,
-    grants = UNLIMITED_GROWTH,
-    workCredit?: WorkCredit,
-  ) {
-    this.#memory = memory
-    this.#wake = wake
-    this.#max = max
-    this.#grants = grants
-    this.#workCredit = workCredit
+  constructor(member: AllowancesParts) {
+    this.#member = member
   }
 
   /**
@@ -55,21 +43,21 @@ export class AttemptAllowances {
     const { count, writeCommands } = group
     const { requester, remainder, stream } = entry
     if (remainder?.lacksReplyRoom === true && entry.room === null) {
-      entry.room = this.#memory.reserveReply(this.#wake, requester.account)
+      entry.room = this.#member.options.memoryBudget.reserveReply(() => this.#member.arm(), requester.account)
       if (entry.room.isWaiting) return null
     }
     if (writeCommands > 0) {
       const wanted = usualGrowth(bytes, count) + (remainder?.extraGrowth ?? 0)
       const needed = remainder?.neededGrowth ?? 0
-      entry.grant = this.#grants.grant(wanted, needed, requester, stream?.likelyGrowth, remainder?.isMove)
+      entry.grant = this.#member.grants.grant(wanted, needed, requester, stream?.likelyGrowth, remainder?.isMove)
       if (entry.grant === null && remainder !== null) return null
     }
-    const { work, memory, reply } = this.#max.of(requester)
+    const { work, memory, reply } = this.#member.options.maxAllowances.of(requester)
     const resultBytes = remainder?.results.bytes ?? 0
     const allowance = this.#allowance
     allowance.work = this.workShares.reserve(entry, group, bytes, work)
     allowance.isTrial = !entry.isExpensive
-    allowance.hasWorkCredit = !allowance.isTrial && this.#workCredit?.waitMs === 0
+    allowance.hasWorkCredit = !allowance.isTrial && this.#member.options.workCredit.waitMs === 0
     allowance.memory = memory
     allowance.reply = reply - resultBytes
     allowance.isReplyFinal = resultBytes === 0
@@ -91,7 +79,7 @@ export class AttemptAllowances {
    * reservation.
    */
   #limitReply(): void {
-    const { hasReplyRoom, smallBytes } = this.#memory
+    const { hasReplyRoom, smallBytes } = this.#member.options.memoryBudget
     if (hasReplyRoom || this.#allowance.reply <= smallBytes) return
     this.#allowance.reply = smallBytes
     this.#allowance.isReplyFinal = false
@@ -103,6 +91,6 @@ export class AttemptAllowances {
     this.workShares.release(entry, halt)
     entry.grant = null
     entry.releaseRoom()
-    if (grant !== null) this.#grants.release(grant, growth, requester)
+    if (grant !== null) this.#member.grants.release(grant, growth, requester)
   }
 }

@@ -5,10 +5,9 @@ import { Status } from '../../../../execution/results.ts'
 import type { SessionRegistry } from '../../../../execution/sessions.ts'
 import { streamName } from '../../../../execution/streams.ts'
 import { GIVE_UP_MS } from '../../../../flow/flow.ts'
-import type { MemoryBudget } from '../../../../flow/memory-budget.ts'
 import { less } from '../../../../flow/miscounts.ts'
-import type { MaxAllowances } from '../../../base/max-allowances.ts'
 import { type GroupResponse, refusalBy } from '../../../base/requests.ts'
+import type { PartOptions } from '../../../base/turn-part.ts'
 import { type Entry, OpenStream } from './entry.ts'
 import { Remainder } from './remainder.ts'
 import type { WorkShares } from './work-shares.ts'
@@ -21,11 +20,12 @@ const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed ou
  */
 const SHARE_TIMEOUTS = 10
 
-export interface ResendsOptions {
-  readonly requestTimeoutMs: number
-  readonly maxAllowances: MaxAllowances
-  readonly memoryBudget: MemoryBudget
+export interface ResendsParts {
+  readonly options: Pick<PartOptions, 'requestTimeoutMs' | 'maxAllowances' | 'memoryBudget'>
   readonly sessions: Pick<SessionRegistry, 'isUsed'>
+}
+
+interface ResendsOptions {
   readonly workShares: Pick<WorkShares, 'admits'>
   /** The refusal if the rest of a group would overwrite a newer write; `open` if that write has yet to execute. */
   newerWrite(entry: Entry): GroupResponse | 'open' | null
@@ -52,6 +52,7 @@ export class Resends {
   readonly counts = { work: 0, reply: 0, growth: 0, order: 0, expiry: 0 }
   /** The size of the groups that wait for an attempt. */
   parkedBytes = 0
+  readonly #member: ResendsParts
   readonly #options: ResendsOptions
   readonly #streams = new Map<string, OpenStream>()
   /** The streams that may have parked groups. Those that wait for their share of work take turns in this order. */
@@ -61,7 +62,8 @@ export class Resends {
    */
   readonly #unserved = new Set<Entry>()
 
-  constructor(options: ResendsOptions) {
+  constructor(member: ResendsParts, options: ResendsOptions) {
+    this.#member = member
     this.#options = options
   }
 
@@ -134,7 +136,7 @@ export class Resends {
     if (bytes > 0 || (isFirst && halt?.reason !== 'order')) {
       stream.progressMs = nowMs
       stream.isOverdue = false
-      stream.deadlineMs = nowMs + this.#options.requestTimeoutMs
+      stream.deadlineMs = nowMs + this.#member.options.requestTimeoutMs
     }
     if (remainder.count === 0) this.#finish(entry, Status.deferred, halt === undefined)
     else if (this.#isResponseFull(entry, halt)) this.#finish(entry, Status.deferred)
@@ -163,7 +165,7 @@ export class Resends {
 
   /** Ends the waiting groups that are past their deadline. No attempt of theirs is in flight, so none is unknown. */
   poll(nowMs: number): void {
-    const { requestTimeoutMs } = this.#options
+    const { requestTimeoutMs } = this.#member.options
     for (const entry of this.parked) {
       const stream = entry.stream as OpenStream
       // The memory budget ends its own waits, by disconnecting the clients that cause them.
@@ -255,7 +257,7 @@ export class Resends {
     const { first, completed } = entries[at] as Entry
     const previous = first + completed - 1
     if (name === null || previous <= acknowledged) return true
-    return (at > 0 && previous < (entries[at - 1] as Entry).end) || this.#options.sessions.isUsed(name, previous)
+    return (at > 0 && previous < (entries[at - 1] as Entry).end) || this.#member.sessions.isUsed(name, previous)
   }
 
   /**
@@ -265,10 +267,10 @@ export class Resends {
   #isResponseFull({ remainder, requester }: Entry, halt: Halt | undefined): boolean {
     const { bytes } = (remainder as Remainder).results
     const needed = halt?.reason === 'reply' ? halt.needed : 0
-    const { smallBytes, hasReplyRoom } = this.#options.memoryBudget
+    const { smallBytes, hasReplyRoom } = this.#member.options.memoryBudget
     // Large results must not wait here, where no client can be made to release them.
     if (bytes > smallBytes && !hasReplyRoom) return true
-    return bytes > 0 && bytes + Math.max(needed, bytes) >= this.#options.maxAllowances.of(requester).reply
+    return bytes > 0 && bytes + Math.max(needed, bytes) >= this.#member.options.maxAllowances.of(requester).reply
   }
 
   /** @param rest the status of the commands without a result */
