@@ -25,6 +25,11 @@ export function bytesOf(plan: Plan): number {
   return (commandOf(plan)?.length ?? 0) + cachingBytes(plan)
 }
 
+/** A time of arrival, moved so that the time from `sinceMs` to `nowMs` does not count as age. All are in ms. */
+export function discounted(arrivedMs: number, sinceMs: number, nowMs: number): number {
+  return Math.min(arrivedMs + nowMs - sinceMs, nowMs)
+}
+
 /** The plans of a connection that are in no group. They come before the commands that are not parsed yet. */
 export class PendingPlans {
   readonly credit = new ResendCredit(RESENDS)
@@ -57,7 +62,7 @@ export class PendingPlans {
 
   /** Takes the time between these two, in ms, off the age of the plans. */
   discount(sinceMs: number, nowMs: number): void {
-    for (const each of this.#stack) each.arrivedMs &&= Math.min(each.arrivedMs + nowMs - sinceMs, nowMs)
+    for (const each of this.#stack) each.arrivedMs &&= discounted(each.arrivedMs, sinceMs, nowMs)
   }
 
   /** Keeps the plans that are prepended next out of the group of the present ones. */

@@ -12,7 +12,7 @@ import type { Port } from '../planning/call.ts'
 import { type FollowUp, PlanGroup } from '../planning/group.ts'
 import { Flight, retained, UndeliveredPops } from './flight.ts'
 import type { LastMessages } from './last-messages.ts'
-import { bytesOf, PendingPlans } from './pending-plans.ts'
+import { bytesOf, discounted, PendingPlans } from './pending-plans.ts'
 import { Retries } from './retries.ts'
 
 /** No group is added while this much is in flight. */
@@ -62,7 +62,7 @@ export class Pipeline {
   /** Set when the replica gives up its clients. The flights then wait for their final responses. */
   isSettling = false
   /** When the unparsed input arrived, in ms, up to each position. Empty if its wait does not count. */
-  chunks: { readonly endBytes: number; readonly atMs: number }[] = []
+  chunks: { readonly endBytes: number; atMs: number }[] = []
   readonly #port: Pick<Port, 'replica' | 'runtime' | 'localMode'>
   readonly #account: Account
   readonly #listener: PipelineListener
@@ -141,6 +141,14 @@ export class Pipeline {
     if (this.#isDraining || this.#signal.aborted || this.#flights.length >= MAX_GROUPS) return false
     if (this.#plans >= MAX_PLANS || this.#commandBytes >= MAX_COMMAND_BYTES) return false
     return this.#resultBytes + this.#expectedBytes < MAX_RESULT_BYTES && !this.retries.isPaused
+  }
+
+  /** Takes the time between these two, in ms, off the age of every command that may yet be submitted. */
+  discount(sinceMs: number, nowMs: number): void {
+    this.pending.discount(sinceMs, nowMs)
+    for (const chunk of this.chunks) chunk.atMs = discounted(chunk.atMs, sinceMs, nowMs)
+    for (const { arrivalsMs } of this.#flights.map(({ group }) => group))
+      for (const at of arrivalsMs.keys()) arrivalsMs[at] &&= discounted(arrivalsMs[at], sinceMs, nowMs)
   }
 
   /** Starts the next group, for a quantum of this much work, with the pending plans. */
