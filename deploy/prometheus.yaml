@@ -3,6 +3,7 @@
 rule_files:
   - alerts.yaml
 scrape_configs:
+  # Each cluster or shard needs its own job, with a name that starts with `epaxos`.
   - job_name: epaxos
     # For a cluster without TLS, remove `scheme` and `tls_config`.
     scheme: https

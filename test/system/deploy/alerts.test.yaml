@@ -106,3 +106,37 @@ tests:
         exp_samples:
           - labels: '{alertname="EpaxosScrapeFailed", instance="a"}'
             value: 1
+  # Two shards in different epochs, each with its job. Replica 1 of the first is down, and the second has two followers.
+  - interval: 1m
+    input_series:
+      - { series: 'epaxos_info{job="epaxos-a",instance="a0",id="0"}', values: 1x20 }
+      - { series: 'epaxos_peer_up{job="epaxos-a",instance="a0",peer="1"}', values: 0x20 }
+      - { series: 'epaxos_epoch{job="epaxos-a",instance="a0"}', values: 0x20 }
+      - { series: 'epaxos_info{job="epaxos-b",instance="b0",id="0"}', values: 1x20 }
+      - { series: 'epaxos_peer_up{job="epaxos-b",instance="b0",peer="1"}', values: 1x20 }
+      - { series: 'epaxos_epoch{job="epaxos-b",instance="b0"}', values: 3x20 }
+      - { series: 'epaxos_info{job="epaxos-b",instance="f0",id=""}', values: 1x20 }
+      - { series: 'epaxos_info{job="epaxos-b",instance="f1",id=""}', values: 1x20 }
+      - { series: 'up{job="epaxos-a",instance="a1"}', values: 0x20 }
+      - { series: 'up{job="node",instance="other"}', values: 0x20 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="EpaxosScrapeFailed", job="epaxos-a"}', value: 1 }
+          - { labels: '{alertname="EpaxosMemberDown", job="epaxos-a"}', value: 1 }
+          - { labels: '{alertname="EpaxosPeerUnreachable", job="epaxos-a"}', value: 1 }
+  # Two healthy shards in one job.
+  - interval: 1m
+    input_series:
+      - { series: 'epaxos_info{job="epaxos",instance="a0",id="0"}', values: 1x20 }
+      - { series: 'epaxos_peer_up{job="epaxos",instance="a0",peer="1"}', values: 1x20 }
+      - { series: 'epaxos_epoch{job="epaxos",instance="a0"}', values: 0x20 }
+      - { series: 'epaxos_info{job="epaxos",instance="b0",id="0"}', values: 1x20 }
+      - { series: 'epaxos_peer_up{job="epaxos",instance="b0",peer="1"}', values: 1x20 }
+      - { series: 'epaxos_epoch{job="epaxos",instance="b0"}', values: 0x20 }
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="EpaxosClustersShareJob", job="epaxos"}', value: 1 }
