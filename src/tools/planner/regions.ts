@@ -14,10 +14,11 @@ const LONGEST_MS = 1000
  * code `configuration` if it is invalid.
  */
 export function regionTable(value: object): RegionTable {
-  const { regions, roundTripMs } = value as Record<string, unknown>
-  if (!Array.isArray(regions) || !regions.every((name) => typeof name === 'string' && /^[^,]+$/.test(name))) {
+  const { regions: names, roundTripMs } = value as Record<string, unknown>
+  if (!Array.isArray(names) || !names.every((name) => typeof name === 'string' && /^[^,]+$/.test(name.trim()))) {
     throw configurationError('"regions" is not an array of names without commas')
   }
+  const regions = names.map(normalized)
   const twice = regions.find((name, i) => regions.indexOf(name) !== i)
   if (twice !== undefined) throw configurationError(`region ${twice} occurs twice`)
   if (!Array.isArray(roundTripMs) || roundTripMs.length !== regions.length) {
@@ -39,6 +40,8 @@ export function regionTable(value: object): RegionTable {
   const both = (from: number, to: number) => {
     const [there, back] = [table[from]?.[to] as number, table[to]?.[from] as number]
     // A zero stands for a direction that was not measured, as in a table with only one triangle.
+    if (there + back === 0 && from !== to)
+      throw configurationError(`${regions[from]} to ${regions[to]} is 0 in both directions: measure one of them`)
     return ((there || back) + (back || there)) / 2
   }
   return { regions, roundTripMs: table.map((row, from) => row.map((_, to) => both(from, to))) }
@@ -49,13 +52,18 @@ export function regionTable(value: object): RegionTable {
  * region, or if one is named twice.
  */
 export function positionsOf({ regions }: RegionTable, names: readonly string[]): number[] {
-  return names.map((name, i) => {
-    if (names.indexOf(name) !== i) throw configurationError(`region ${name} is named twice`)
+  return names.map(normalized).map((name, i, all) => {
+    if (all.indexOf(name) !== i) throw configurationError(`region ${name} is named twice`)
     const position = regions.indexOf(name)
     if (position >= 0) return position
     const nearest = [...regions].sort((a, b) => distance(a, name) - distance(b, name)).slice(0, 3)
     throw configurationError(`unknown region ${name}; the closest names are ${nearest.join(', ')}`)
   })
+}
+
+/** Keyboards and editors differ in how they encode an accent. */
+function normalized(name: string): string {
+  return name.trim().normalize()
 }
 
 /** How many characters to add, remove or replace (Levenshtein). */

@@ -76,10 +76,15 @@ test('a round trip is the same from both ends', () => {
 })
 
 const ROW = [0, 1]
+const NONE = [0, 0]
 const BAD = [
   [{}, /^"regions" is not an array of names without commas$/],
   [{ regions: ['a', ''], roundTripMs: [ROW, ROW] }, /^"regions" is not an array of names without commas$/],
   [{ regions: ['a', 'a'], roundTripMs: [ROW, ROW] }, /^region a occurs twice$/],
+  [{ regions: ['a', ' '], roundTripMs: [ROW, ROW] }, /^"regions" is not an array of names without commas$/],
+  [{ regions: ['\u00e3', 'a\u0303 '], roundTripMs: [ROW, ROW] }, /^region \u00e3 occurs twice$/],
+  [{ regions: ['a', 'b'], roundTripMs: [NONE, NONE] }, /^a to b is 0 in both directions/],
+  [{ regions: ['a', 'b'], roundTripMs: [[1, 0], ROW] }, /^a to b is 0 in both directions/],
   [{ regions: ['a', 'b'], roundTripMs: [ROW] }, /^"roundTripMs" is not an array of 2 rows, one for each region$/],
   [{ regions: ['a', 'b'], roundTripMs: [ROW, [0]] }, /^the row of b in "roundTripMs" is not an array of 2 numbers$/],
   [
@@ -92,6 +97,15 @@ const BAD = [
 for (const [value, why] of BAD) {
   test(`refuses ${JSON.stringify(value)}`, () => throws(() => regionTable(value), ['configuration', why]))
 }
+
+test('a name is found however its accents are encoded, and with spaces around it', () => {
+  const forms = ['S\u00e3o Paulo', 'Sa\u0303o Paulo', ' S\u00e3o Paulo', 'S\u00e3o Paulo\u00a0']
+  for (const written of forms) {
+    const table = regionTable({ regions: ['a', written], roundTripMs: [ROW, ROW] })
+    for (const asked of forms) assert.equal(positionsOf(table, [asked]), [1])
+    throws(() => positionsOf(table, forms), ['configuration', /is named twice$/])
+  }
+})
 
 test('an unknown region is refused with the nearest names, and one that is named twice', () => {
   const regions = ['us-east-1', 'us-west-1', 'eu-west-1', 'sa-east-1']
