@@ -2,6 +2,8 @@ import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, type CommandError, Connection, connect } from '../../src/client/index.ts'
 import { requestsOf } from '../../src/consensus/node/base/requests.ts'
+import { serveClients } from '../../src/server/http/server.ts'
+import { FakeRequests } from '../support/clusters/fake-requests.ts'
 import { Replicas } from '../support/clusters/replicas.ts'
 import { freePorts } from '../support/ports.ts'
 import { addUser } from '../support/store/users.ts'
@@ -155,11 +157,21 @@ test('a client that knows its cluster meets no other one, and the replica refuse
   await known.close()
 })
 
+test('a replica that does not know the id of its cluster yet tells a client its own reason', async () => {
+  const replica = Object.assign(new FakeRequests(0), { clusterId: null })
+  await using server = await serveClients(replica, { host: '127.0.0.1', port: 0 })
+  for (const kind of ['replaying', 'failed', 'closed', 'needs checkpoint'] as const) {
+    replica.notReady = { kind, text: `the reason is ${kind}` }
+    const { code, message } = await rejection(Connection.open(`http://127.0.0.1:${server.port}`))
+    assert.equal([code, message.includes(replica.notReady.text)], ['not_ready', true], message)
+  }
+})
+
 test('a cluster that is not bootstrapped has no id yet, so no request is sent to it', async () => {
   const replicas = await Replicas.open({ open: [0] })
   const refusal = await rejection(connect(replicas.url(0)))
   assert.is(refusal.code, 'not_ready')
-  assert.match(refusal.message, /not bootstrapped/)
+  assert.match(refusal.message, /bootstrap: waiting for .* the first start needs all members/)
   await Promise.all([replicas.start(1), replicas.start(2)])
   await replicas.ready()
   const client = await connect(replicas.url(0))

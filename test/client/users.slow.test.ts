@@ -57,6 +57,22 @@ test('a user can do what the roles allow; a forbidden command does not affect ot
   await db.close()
 })
 
+test('a denial names the first key for which the user lacks a role, as one short line', async () => {
+  await using db = await connect(replicas.url(1), { user: 'ann', password: 'correct horse' })
+  const then = [{ get: 'r/1' }, { put: 'w/1', value: 'v' }, { delete: 'r/2' }, { get: 'x' }]
+  for (const [call, why] of [
+    [() => db.get('x'), "no read role for 'x'"],
+    [() => db.transaction({ then }), "no write role for 'r/2'"],
+    [() => db.keys(), 'no read role for all keys'],
+    [() => db.keys({ prefix: 'x/' }), "no read role for 'x/'"],
+    [() => db.watch('x/')[Symbol.asyncIterator]().next(), "no read role for 'x/'"],
+    [() => db.put('a\n\x1b[31m', 'v'), "no write role for 'a%0A%1B[31m'"],
+    [() => db.get('k'.repeat(8000)), `no read role for '${'k'.repeat(255)}…'`],
+  ] as const) {
+    await rejects(call(), ['forbidden', new RegExp(RegExp.escape(`permission denied for user ann: ${why}`))])
+  }
+})
+
 test('a wrong password and an unknown user are refused alike', async () => {
   for (const user of ['ann', 'absent']) {
     await rejects(connect(replicas.url(0), { user, password: 'x' }), 'unauthorized')

@@ -18,12 +18,22 @@ import {
 } from '../../consensus/node/base/requests.ts'
 import { checkedSecrets } from '../../consensus/node/options.ts'
 import { acceptedSecrets, onSecretRemoved, type Secrets } from '../../consensus/tls/secrets.ts'
+import { keyText } from '../../consensus/trace/key-text.ts'
 import { writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { USERS_KEY } from '../../store/commands/operations.ts'
-import { mayDo } from '../../store/commands/permission.ts'
+import { lackingGrant, mayDo } from '../../store/commands/permission.ts'
 import { statCommand } from '../../store/encoding/commands.ts'
-import { ALL_ROLES, grantText, NO_ROLES, Role, type Roles } from '../../store/encoding/roles.ts'
+import {
+  ALL_ROLES,
+  EVERYTHING,
+  type Grant,
+  grantText,
+  MAX_PREFIX_BYTES,
+  NO_ROLES,
+  Role,
+  type Roles,
+} from '../../store/encoding/roles.ts'
 import { localKeys, localUsers } from '../../store/requests.ts'
 import {
   areEqual,
@@ -37,6 +47,7 @@ import {
   verifyProof,
 } from '../../store/users/credentials.ts'
 import { DEFAULT_USER, type User, type Users } from '../../store/users/users.ts'
+import { checkCalls, MAX_CONTAINERS } from '../json.ts'
 import type { ShardMap } from '../shards.ts'
 import { LoginThrottle, Passwords } from './passwords.ts'
 
@@ -154,8 +165,8 @@ export class Accounts {
   }
 
   /**
-   * Rejects with an `EpaxosError`: `unauthorized`, `busy` if too many passwords are being checked, `not_ready` while
-   * this replica may not know its users yet, or `resources`.
+   * Rejects with an `EpaxosError`: `unauthorized`, `busy` if too many passwords are being checked, or `resources`.
+   * While this replica is not ready, it may not know its users, so `not_ready` replaces `unauthorized`.
    */
   async login(name: string, password: string, address: string): Promise<Principal> {
     const known = this.known(name, password, address)
@@ -308,12 +319,18 @@ export class Accounts {
   }
 
   #find(name: string): User | undefined {
-    const users = this.#users
+    const { notReady, follower } = this.#replica
+    // The users of a follower that is loading may be arbitrarily old. Without users, all names fail alike, and the
+    // right passwords of clients that are early must not count for the throttle.
+    if (notReady !== null && (follower?.notReadable || !this.#users?.size)) throw this.#refusal()
+    return this.#users?.find(name)
+  }
+
+  /** The error of a failed login. It must not depend on whether the user exists. */
+  #refusal(): EpaxosError {
     const { notReady } = this.#replica
-    // The users of a follower that is loading may be arbitrarily old.
-    const user = this.#replica.follower?.notReadable ? undefined : users?.find(name)
-    if (user === undefined && notReady !== null) throw new EpaxosError(ErrorCode.notReady, notReady.text)
-    return user
+    if (notReady !== null) return new EpaxosError(ErrorCode.notReady, notReady.text)
+    return new EpaxosError(ErrorCode.unauthorized, 'invalid username or password')
   }
 
   /** An unknown user gets decoy credentials. They are the same on all replicas, which prevents user enumeration. */
@@ -337,7 +354,7 @@ export class Accounts {
     const isCounted = isCurrent()
     if (isCounted) this.#attempts.failed(address, name)
     if (this.#users !== null) await this.#readUsers()
-    if (isCurrent()) throw unauthorized()
+    if (isCurrent()) throw this.#refusal()
     if (isCounted) this.#attempts.retractFailure(address, name)
   }
 
@@ -360,7 +377,7 @@ export class Accounts {
   #finishLogin(user: User | undefined, name: string, address: string, proof: Proof): Principal {
     if (user === undefined) {
       this.#attempts.failed(address, name)
-      throw unauthorized()
+      throw this.#refusal()
     }
     this.#attempts.succeeded(address, name)
     const knownNetworks = this.#knownNetworks.get(user.credentials) ?? new Set()
@@ -449,7 +466,13 @@ export class Principal {
 
   /** Throws an `EpaxosError` if the command is not permitted (`forbidden`) or is invalid. */
   requireCommand(command: Uint8Array): void {
-    if (!this.may(command)) throw forbidden(this.name)
+    if (!this.may(command)) throw this.#denial(command)
+  }
+
+  /** The error for a command that is not permitted. */
+  #denial(command: Uint8Array): EpaxosError {
+    const grant = lackingGrant(this.roles, command, this.#users, localKeys(this.#replica)?.calls)
+    return grant === null ? forbidden(this.name) : lacking(this.name, grant)
   }
 
   /** Whether the principal may run a command of the key-value store. Throws if the command is invalid. */
@@ -475,11 +498,14 @@ export class Principal {
   /** Returns the group to send to the replica, or null after refusing it. */
   #authorize(group: Uint8Array, respond: Respond): Uint8Array | null {
     const { user, roles } = this
-    if (user === null && roles === ALL_ROLES && this.#shards === null) return group
+    const isLarge = group.length > MAX_CONTAINERS
+    if (user === null && roles === ALL_ROLES && this.#shards === null && !isLarge) return group
     try {
+      if (isLarge && localKeys(this.#replica) !== null && !isWatch(group)) checkCalls(group)
       this.#shards?.checkRequest(group, this.#replica)
       if (isWatch(group)) {
-        if (!roles.has(Role.read, decodeWatch(group).prefix)) throw forbidden(this.name)
+        const { prefix } = decodeWatch(group)
+        if (!roles.has(Role.read, prefix)) throw lacking(this.name, { role: Role.read, prefix })
         return group
       }
       reader.open(group, 0)
@@ -505,7 +531,8 @@ export class Principal {
     const [users, keys] = [this.#users, localKeys(this.#replica)]
     while (reader.next()) {
       const { commandStart, commandEnd } = reader
-      if (!mayDo(roles, group, commandStart, commandEnd, users, keys?.calls)) throw forbidden(this.name)
+      if (!mayDo(roles, group, commandStart, commandEnd, users, keys?.calls))
+        throw this.#denial(group.subarray(commandStart, commandEnd))
     }
   }
 
@@ -515,17 +542,19 @@ export class Principal {
     const { prefix } = decodeWatch(group)
     return (response) => {
       if (this.roles.has(Role.read, prefix)) respond(response)
-      else respond({ outcome: 'refused', code: ErrorCode.forbidden, message: forbidden(this.name).message })
+      else respond(refusalBy(lacking(this.name, { role: Role.read, prefix })))
     }
   }
 }
 
-function unauthorized(): EpaxosError {
-  return new EpaxosError(ErrorCode.unauthorized, 'invalid username or password')
-}
-
 function forbidden(name: string): EpaxosError {
   return new EpaxosError(ErrorCode.forbidden, `permission denied for user ${name}`)
+}
+
+/** The error for a user who lacks a role for a key, or for a prefix. */
+function lacking(name: string, { role, prefix }: Grant): EpaxosError {
+  const keys = prefix.length === 0 ? 'all keys' : `'${keyText(prefix, MAX_PREFIX_BYTES)}'`
+  return forbidden(`${name}: no ${grantText({ role, prefix: EVERYTHING })} role for ${keys}`)
 }
 
 /**

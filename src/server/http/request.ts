@@ -416,11 +416,21 @@ export function fieldsOf<Name extends string>(query: string, names: readonly Nam
     const decoded = latin1(decodeBytes(part.replaceAll('+', '%20')))
     const name = names.find((known) => decoded.startsWith(`${known}=`))
     if (name === undefined)
-      throw malformed(`invalid query parameter: must be NAME=VALUE, where NAME is one of ${names.join(', ')}`)
+      throw malformed(
+        `invalid query parameter: must be NAME=VALUE, where NAME is one of ${names.join(', ')}${headerHint(decoded)}`,
+      )
     if (fields[name] !== undefined) throw malformed(`duplicate query parameter: ${name}`)
     fields[name] = decoded.slice(name.length + 1)
   }
   return fields
+}
+
+/** Names the header that a query parameter such as `maxAgeMs=500` was meant to be; empty if there is none. */
+function headerHint(parameter: string): string {
+  const letters = (text: string) => text.toLowerCase().replaceAll(/^epaxos|[-_]|=.*/gs, '')
+  const name = letters(parameter)
+  const header = [...OPTIONS].find((one) => name.length >= 5 && letters(one).startsWith(name))
+  return header === undefined ? '' : `; send it as the header ${header.replaceAll(/\b\w/g, (one) => one.toUpperCase())}`
 }
 
 /** Parses the `limit` parameter of a paged request. Throws `malformed`. */

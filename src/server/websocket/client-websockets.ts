@@ -444,8 +444,8 @@ export class ClientWebSockets {
     const { id, clusterId, notReady } = this.#replica
     if (id === null && this.#replica.follower === undefined)
       return this.#refuse(connection, ErrorCode.notReady, 'this replica has not joined a cluster yet')
-    if (clusterId === null) return this.#refuse(connection, ErrorCode.notReady, 'the cluster is not bootstrapped yet')
-    if (this.#replica.members().leaving) {
+    // A replica that restarts learns the id of its cluster from its journal.
+    if (clusterId === null || this.#replica.members().leaving) {
       return this.#refuse(connection, ErrorCode.notReady, notReady?.text ?? 'this replica was removed from the cluster')
     }
     this.#endHandshake(connection)

@@ -4,7 +4,7 @@ import { LATEST_FORMAT } from '../base/format.ts'
 import { Code, EXPECTED_BYTES, isCall, isUserCommand, type NamedKey } from '../encoding/commands.ts'
 import { PAGE_HEADER_BYTES, Query, SCAN_HEADER_BYTES } from '../encoding/queries.ts'
 import { reservedPrefixOf } from '../encoding/reserved-keys.ts'
-import { Role, type Roles } from '../encoding/roles.ts'
+import { EVERYTHING, type Grant, Role, type Roles } from '../encoding/roles.ts'
 import { readScript, TextForm } from '../encoding/script-command.ts'
 import { isCheckedFor, readUser, type Users } from '../users/users.ts'
 import { readDataCommand } from './decoding.ts'
@@ -12,6 +12,10 @@ import { readStep } from './handler/counters.ts'
 import type { CommandDefinition, DataCommand } from './handler/definition.ts'
 import type { BoundArguments } from './handler/key-specs.ts'
 import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts'
+
+type Access = Pick<Roles, 'has' | 'manages'>
+
+type Calls = { keysOf(bytes: Uint8Array, start: number, end: number): readonly NamedKey[] }
 
 /**
  * Whether a user with these roles may run the command or query `bytes[start, end)`. All authorization of store commands
@@ -25,12 +29,12 @@ import { type CheckedItem, checkCommand, itemsOf, keysOf } from './operations.ts
  * the key of a fencing token, but do not permit this change of it
  */
 export function mayDo(
-  roles: Roles,
+  roles: Access,
   bytes: Uint8Array,
   start: number,
   end: number,
   users: Users | null,
-  calls?: { keysOf(bytes: Uint8Array, start: number, end: number): readonly NamedKey[] },
+  calls?: Calls,
 ): boolean {
   const code = bytes[start] as number
   if (code >= Query.page) return mayQuery(roles, bytes, start, end)
@@ -40,8 +44,20 @@ export function mayDo(
   return true
 }
 
+/** For a command that {@link mayDo} refuses: a role that it needs, with the key as its prefix; null if there is none. */
+export function lackingGrant(roles: Roles, command: Uint8Array, users: Users | null, calls?: Calls): Grant | null {
+  let lacking: Grant | null = null
+  const has: Roles['has'] = (role, bytes = EVERYTHING, start, end) => {
+    const isGranted = roles.has(role, bytes, start, end)
+    if (!isGranted) lacking = { role, prefix: bytes.subarray(start, end) }
+    return isGranted
+  }
+  mayDo({ has, manages: (others) => roles.manages(others) }, command, 0, command.length, users, calls)
+  return lacking
+}
+
 /** A page or a scan step returns only keys with its prefix. The sizes query covers all keys. */
-function mayQuery(roles: Roles, bytes: Uint8Array, start: number, end: number): boolean {
+function mayQuery(roles: Access, bytes: Uint8Array, start: number, end: number): boolean {
   if (bytes[start] === Query.timers && bytes[start + 1] === Query.page) return mayQuery(roles, bytes, start + 1, end)
   const code = bytes[start]
   const from = start + (code === Query.page ? PAGE_HEADER_BYTES : SCAN_HEADER_BYTES)
@@ -50,7 +66,7 @@ function mayQuery(roles: Roles, bytes: Uint8Array, start: number, end: number): 
   return hasPrefix ? roles.has(Role.read, bytes, from, to) : roles.has(Role.read)
 }
 
-function mayDoItem(roles: Roles, item: CheckedItem, users: Users | null): boolean {
+function mayDoItem(roles: Access, item: CheckedItem, users: Users | null): boolean {
   const { code, bytes, keyStart, keyEnd, end } = item
   if (code === Code.script) {
     const script = readScript(bytes, keyEnd, end)
@@ -85,18 +101,18 @@ function forgesToken({ code, bytes, keyStart, keyEnd }: CheckedItem): boolean {
   return code !== Code.increment || readStep(bytes, keyEnd) !== 1
 }
 
-function mayUse(roles: Roles, keys: readonly NamedKey[]): boolean {
+function mayUse(roles: Access, keys: readonly NamedKey[]): boolean {
   return keys.every(({ key, isWritten }) => roles.has(isWritten ? Role.write : Role.read, key))
 }
 
 /** Whether a user with these roles may access the keys of a data command. */
-export function mayAccess(roles: Roles, definition: CommandDefinition, { keys, isWide }: BoundArguments): boolean {
+export function mayAccess(roles: Access, definition: CommandDefinition, { keys, isWide }: BoundArguments): boolean {
   if (isWide && !roles.has(definition.keys.all === 'writes' ? Role.write : Role.read)) return false
   return keys.every((key, at) => roles.has(definition.keys.isWritten(at, keys.length) ? Role.write : Role.read, key))
 }
 
 /** A script is authorized while it runs, against the roles that it carries. The user must hold those roles. */
-function mayRun(roles: Roles, own: Roles | null): boolean {
+function mayRun(roles: Access, own: Roles | null): boolean {
   if (roles.has(Role.write)) return true
   return own?.grants.every(({ role, prefix }) => roles.has(role, prefix)) ?? false
 }

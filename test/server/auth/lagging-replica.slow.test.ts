@@ -74,14 +74,50 @@ test('the exchange is repeated only once, however often the password changes', a
   assert.equal([client.messages.length, client.responses[0]?.code], [4, 'unauthorized'])
 })
 
-test('without a quorum, the local users decide', async () => {
+/** Each function logs in on one port, and returns all that the client learns. */
+const REFUSALS: Record<string, (user: string, password: string) => Promise<string>> = {
+  async Redis(user, password) {
+    for (;;) {
+      const client = new Client(redis.port)
+      client.write(`auth ${user} ${password}\r\n`)
+      // At the start of an outage, the port also closes the connections that it has not accepted yet.
+      const [reply] = await client.replies(1, true).finally(() => client.close())
+      if (reply !== undefined) return reply
+    }
+  },
+  async HTTP(user, password) {
+    const response = await fetch(`${replicas.url(FAR)}/members`, { headers: basic(user, password) })
+    return `${response.status} ${await response.text()}`
+  },
+  async WebSocket(user) {
+    const client = await RawClient.open(replicas.url(FAR))
+    const hello = encodeHello({ version: CLIENT_VERSION, user, proof: new Uint8Array(32) })
+    client.socket.send(hello)
+    await client.hears(2, 'a challenge')
+    client.socket.send(hello)
+    await client.hungUp()
+    return `${client.responses[0]?.code} ${client.responses[0]?.message}`
+  },
+}
+
+test('without a quorum, a right password is accepted, and a wrong one is refused like an unknown user', async () => {
   await replicas.ready()
   await addUser(replicas.replica(FAR), 'bob', 'first', 'read')
+  // The Redis port closes its connections once, when the outage begins.
+  const witness = new Client(redis.port)
+  await witness.ask(`auth "${SECRET}"`)
   replicas.cutOff(FAR)
   // This login may start its read before the replica notices the partition. A GET survives the outage.
-  assert.not.ok(await LOGINS.HTTP?.('bob', 'second'))
-  await until(() => replicas.replica(FAR).notReady !== null, 'the loss of the quorum')
-  assert.equal([await LOGINS.WebSocket?.('bob', 'second'), await LOGINS.WebSocket?.('bob', 'first')], [false, true])
+  assert.match((await REFUSALS.HTTP?.('bob', 'second')) ?? '', /^(401|503) /)
+  await until(() => witness.isClosed, 'the outage')
+  for (const [port, refusalOf] of Object.entries(REFUSALS)) {
+    for (const password of ['second', 'x'.repeat(1025)]) {
+      const refusal = await refusalOf('bob', password)
+      assert.match(refusal, /^-LOADING |not_ready/, port)
+      assert.is(await refusalOf('nobody', password), refusal, port)
+    }
+    assert.ok(await LOGINS[port]?.('bob', 'first'), port)
+  }
 })
 
 test.run()

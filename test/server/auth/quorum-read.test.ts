@@ -43,6 +43,31 @@ test('a password is hashed again only if its credentials have changed', async ()
   }
 })
 
+const NO_QUORUM = { kind: 'no quorum', text: 'no quorum' } as const
+
+test('while the replica is not ready, an unknown user is hashed and throttled like a wrong password', async () => {
+  const deriveBits = subtle.deriveBits.bind(subtle)
+  for (const name of ['ann', 'eve']) {
+    const { replica, accounts, guess } = lagging()
+    replica.notReady = NO_QUORUM
+    let hashes = 0
+    subtle.deriveBits = (...args) => deriveBits(...args).finally(() => hashes++)
+    await rejects(accounts.login(name, 'wrong', 'a'), 'not_ready')
+    assert.is(hashes, 1, name)
+    await Promise.all(Array.from({ length: 20 }, () => rejects(guess(name), 'not_ready')))
+    await rejects(Promise.race([1, 2, 3, 4].map(() => guess(name))), 'busy')
+  }
+})
+
+test('a replica that has not loaded its users counts no failures, so early clients are not locked out', async () => {
+  const { replica, accounts, guess } = lagging()
+  Object.assign(replica.machine.users, { size: 0 })
+  replica.notReady = { kind: 'replaying', text: 'replaying' }
+  for (let left = 100; left > 0; left--) await rejects(accounts.login('ann', 'old', 'a'), 'not_ready')
+  Object.assign(replica, { notReady: null, waits: false })
+  await Promise.all([1, 2, 3, 4].map(() => rejects(guess('ann'), 'unauthorized')))
+})
+
 test('a correct password, an oversized one and a repeated exchange need no read', async () => {
   const { replica, accounts, guess } = lagging()
   replica.waits = false

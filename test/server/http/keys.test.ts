@@ -104,6 +104,19 @@ test('any other query is refused', async () => {
   assert.is((await ask(url(), 'POST', '/keys', 'x')).status, 405)
 })
 
+test('a parameter that should be a header is refused with the name of that header', async () => {
+  for (const [method, path, header] of [
+    ['GET', '/kv/a?maxAgeMs=500', 'Epaxos-Max-Age-Ms'],
+    ['GET', '/keys?prefix=a&max_age=500', 'Epaxos-Max-Age-Ms'],
+    ['GET', '/kv/a?consistency=min&Epaxos-Token=x', 'Epaxos-Token'],
+    ['PUT', '/kv/a?session=s', 'Epaxos-Session'],
+    ['GET', '/kv/a?other=1', undefined],
+  ] as const) {
+    const { status, text } = await ask(url(), method, path)
+    assert.equal([status, /send it as the header ([\w-]+)/.exec(text)?.[1]], [400, header], path)
+  }
+})
+
 test('Redis collections have a type, and an empty value', async () => {
   const db = await connect(replicas.urls)
   await Promise.all([
