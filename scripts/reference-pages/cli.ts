@@ -1,12 +1,14 @@
 import type { Description } from '../../src/cli/base/command.ts'
 import { clientFlags } from '../../src/cli/base/http.ts'
-import { type Flag, type Flags, flagName, variableName } from '../../src/cli/base/settings.ts'
+import { type Flag, type Flags, flagName, variableName, WITHOUT_VARIABLE } from '../../src/cli/base/settings.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { block, code, prose, table } from './markdown.ts'
 
 const INTRODUCTION = `\`epaxos COMMAND --help\` prints the same texts. A setting comes from its flag, or else from its
 environment variable (\`${variableName('secretFile')}\` for \`--secret-file\`), or else from the JSON file of
-\`--config FILE\` (\`"secretFile"\`). \`--no-NAME\` turns a switch off. See also [the exit codes](../errors.md).`
+\`--config FILE\` (\`"secretFile"\`). \`--no-NAME\` turns a switch off. See also [the exit codes](../errors.md).
+A command refuses a variable for these of its flags:
+${WITHOUT_VARIABLE.map((name) => code(`--${flagName(name)}`)).join(', ')}.`
 
 const SHARED: Flags = clientFlags
 

@@ -174,8 +174,11 @@ async function runCommand(command: CliCommand, args: () => Arguments): Promise<n
 function checkPositionals(names: readonly string[], positionals: readonly string[]): void {
   const isOpen = names.at(-1)?.includes('...') === true
   // The extra argument is not shown, because it may be a password.
-  if (positionals.length > names.length && !isOpen)
-    throw configurationError(`too many arguments: expected ${names.join(' ') || 'none'}, got ${positionals.length}`)
+  if (positionals.length > names.length && !isOpen) {
+    const hint = positionals.some((text) => /^\w+:\/\/|:\d+$/.test(text)) ? '; put commas between addresses' : ''
+    const expected = names.join(' ') || 'none'
+    throw configurationError(`too many arguments: expected ${expected}, got ${positionals.length}${hint}`)
+  }
   // Node.js replaces bytes that are not UTF-8 by U+FFFD, which would make two different keys equal.
   const at = positionals.findIndex(isUnreadable)
   if (at >= 0)

@@ -3,7 +3,7 @@ import { shown } from '../../consensus/base/input.ts'
 import { STANDARD_INPUT } from '../../consensus/tls/read-input.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Arguments, ParsedInput } from './settings.ts'
-import { configurationError, type Flags, flagName, variableName } from './settings.ts'
+import { configurationError, type Flags, flagName, variableName, WITHOUT_VARIABLE } from './settings.ts'
 
 /** A command's help text and the arguments and flags that it accepts. */
 export interface Description<F extends Flags = Flags> {
@@ -85,8 +85,10 @@ function withoutValue(argument: string): string {
 function textAfter({ flags, notes, examples }: CliCommand): string {
   const first = Object.entries(flags).find(([, { hidden }]) => !hidden)?.[0]
   const order = `Precedence: flag, then environment variable (${variableName(first ?? '')}, …), then --config file.`
+  const own = WITHOUT_VARIABLE.filter((name) => name in flags).map((name) => `--${flagName(name)}`)
   return [
     ...(first === undefined ? [] : ['', order]),
+    ...(own.length === 0 ? [] : [`No variable can set ${own.join(' or ')}.`]),
     ...(notes === undefined ? [] : ['', notes]),
     ...(examples.length === 0 ? [] : ['', 'Examples:']),
     ...examples.flatMap(([line, does]) => [`  ${line}`, `      ${does}`]),

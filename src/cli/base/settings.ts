@@ -111,12 +111,16 @@ export function toggle(help: string, fallback = false): Flag<boolean> {
   return { ...flag('', help, fallback, parse), json: 'boolean' }
 }
 
+/** Whitespace that separates two URLs. */
+const URL_GAP = /(?<=[^\s,])\s+(?=\w+:\/\/)/
+
 /** Several values, separated by commas or given by repeating the flag. Whitespace around each is dropped. */
 export function list(placeholder: string, help: string, separator = /,/): Flag<readonly string[]> {
   const parse = (texts: readonly string[]) => {
-    const values = texts.flatMap((value) => value.split(separator)).map((value) => value.trim())
+    const parts = texts.flatMap((value) => value.split(separator))
+    const values = parts.flatMap((value) => value.trim().split(URL_GAP))
     if (values.includes(''))
-      throw configurationError('has an empty element: look for an extra comma or an unset variable')
+      throw configurationError('has an empty element: look for an extra comma, a space after one, or an unset variable')
     return values
   }
   return { ...flag(placeholder, help, [], (value) => parse([value])), repeatable: true, parse }
@@ -232,10 +236,22 @@ function parse(flag: Flag<unknown>, texts: readonly string[], written: string): 
   }
 }
 
+/**
+ * These flags say what one call does, and mean different things to different commands. A variable would reach them
+ * all: `EPAXOS_TTL` for `epaxos lock` would expire the keys that its job puts.
+ */
+export const WITHOUT_VARIABLE = ['ttl', 'wait', 'minHold', 'value', 'file', 'delete', 'retry', 'replace', 'force']
+
 function readEnvironment(flags: Flags, environment: Environment): RawSettings {
   const ours = Object.keys(flags).flatMap((name) => {
-    const value = environment[variableName(name)]
-    return value === undefined || isOfService(variableName(name), value) ? [] : [[name, [value]] as const]
+    const variable = variableName(name)
+    const value = environment[variable]
+    if (value === undefined || isOfService(variable, value)) return []
+    if (WITHOUT_VARIABLE.includes(name))
+      throw configurationError(
+        `--${flagName(name)} cannot come from the environment: unset ${variable}, and pass the flag`,
+      )
+    return [[name, [value]] as const]
   })
   return new Map(ours)
 }

@@ -32,6 +32,8 @@ export async function runBackup(given: ParsedInput<typeof backup.flags>): Promis
   const { final } = given.settings
   const path = given.positionals[0] as string
   if (path === '-' && process.stdout.isTTY) throw configurationError('standard output is a terminal: redirect it')
+  if (/^\/(dev\/(stdout$|fd\/)|proc\/self\/fd\/)/.test(path))
+    throw configurationError('FILE must be a new file: to write to standard output, pass - instead')
   let file: NewFile | null = null
   let lastEpoch: number | null = null
   let mayBeReadOnly = false

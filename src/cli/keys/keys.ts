@@ -20,6 +20,7 @@ import { printError } from '../base/print-error.ts'
 import { configurationError, duration, type Settings, text, toggle } from '../base/settings.ts'
 import { wasAskedToStop } from '../base/stop.ts'
 import { get } from './get.ts'
+import { reportNoMatch } from './prefix.ts'
 
 /** A command that is one write request to one replica, over HTTP. */
 interface KeyCommand<F extends typeof clientFlags> {
@@ -145,6 +146,7 @@ export const keys = command(
     }
     return await reported(false, async () => {
       let query: string | null = `?values=${values}${prefix === '' ? '' : `&prefix=${encodeURIComponent(prefix)}`}`
+      let count = 0
       // Stop early if the reader has closed the pipe.
       while (query !== null && !wasAskedToStop()) {
         const response = await ask(target, 'GET', `/keys${query}`)
@@ -152,8 +154,10 @@ export const keys = command(
         const page = jsonOf(target, response) as { readonly keys: readonly Listed[]; readonly next: string | null }
         const lines = page.keys.map((entry) => `${json ? JSON.stringify(entry) : lineOf(entry)}\n`)
         process.stdout.write(lines.join(''))
+        count += lines.length
         query = page.next
       }
+      if (count === 0 && query === null) reportNoMatch('keys', given.settings, 'key', prefix)
       return CommandExit.done
     })
   },

@@ -7,6 +7,7 @@ import { printError } from '../base/print-error.ts'
 import { configurationError, type ParsedInput } from '../base/settings.ts'
 import { wasAskedToStop } from '../base/stop.ts'
 import type { timers } from '../definitions/client-commands.ts'
+import { reportNoMatch } from './prefix.ts'
 
 /** Lists or retries timers, or deletes one. Resolves with the exit code. */
 export function runTimers(given: ParsedInput<typeof timers.flags>): Promise<number> {
@@ -24,6 +25,7 @@ export function runTimers(given: ParsedInput<typeof timers.flags>): Promise<numb
       count++
       process.stdout.write(`${json ? JSON.stringify(timer) : lineOf(timer)}\n`)
     }
+    if (count === 0) reportNoMatch('timers', given.settings, failed || retry ? 'failed timer' : 'timer', prefix)
     return retry && count === 0 ? unmet('no such timer has failed') : CommandExit.done
   })
 }

@@ -10,6 +10,7 @@ import type { watch } from '../definitions/client-commands.ts'
 /** Prints what changes; a signal ends it (`main.ts`). */
 export function runWatch(given: ParsedInput<typeof watch.flags>): Promise<number> {
   const { present, json } = given.settings
+  if (given.positionals[0]?.endsWith('*')) printError('watch: PREFIX is not a pattern, so the keys must contain its *')
   return reported(false, async () => {
     const client = await clientOf(given)
     try {

@@ -257,6 +257,8 @@ function identityOf({
     throw configurationError(`${origins.get('follow')?.written} and ${other.written} are mutually exclusive`)
   }
   if (join === undefined) {
+    if (id === undefined && origins.has('follow'))
+      throw configurationError(`${origins.get('follow')?.written} is empty: name the client URL of a member`)
     if (id === undefined)
       throw configurationError('--id or --join is required; to run a local cluster, use `epaxos cluster`')
     if (peers.length === 0) throw configurationError('--peers is missing')

@@ -148,7 +148,7 @@ export class BackupFile {
       handle = await (isInput ? openTemporary() : open(path, 'r'))
       if (isInput) await writeFile(handle, process.stdin)
       const stats = await handle.stat()
-      if (!stats.isFile()) throw notBackup(path, 'is not a regular file')
+      if (!stats.isFile()) throw notBackup(path, 'is not a regular file; to read a pipe, pass - instead')
       const scan = new Scan(path, handle, stats.size)
       const seal = await scan.frames(progress)
       const digest = await scan.end()
@@ -246,6 +246,8 @@ class Scan {
     const start = Buffer.from(magic).toString('hex')
     const [format] = Object.entries(COMPRESSED).find(([, signature]) => start.startsWith(signature)) ?? []
     if (format !== undefined) throw notBackup(this.#path, `is compressed with ${format}: decompress it first`)
+    if (/^(REDIS|VALKEY|\*\d+\r\n)/.test(Buffer.from(magic).toString('latin1')))
+      throw notBackup(this.#path, 'is a file of Redis: start a Redis server on it, and run `epaxos import`')
     throw notBackup(this.#path, magic.length === 0 ? 'is empty' : 'has an unknown file format')
   }
 

@@ -233,12 +233,73 @@ test('a data directory that a shell would have read differently is refused, unle
   })
 })
 
+test('a pair of regions that was not measured is refused, and names compare as people read them', () =>
+  withFolder(async (cwd) => {
+    const plan = (table: string, ...flags: string[]) => {
+      writeFileSync(join(cwd, 'table.json'), table)
+      return runCli(['plan', '--regions', 'table.json', ...flags], { cwd })
+    }
+    await refused(plan(TABLE.replaceAll('90', '0')), /a to c is 0 in both directions/)
+    await succeeds(plan(TABLE.replace('"a"', '" Sa\u0303o Paulo "'), '--clients', 'S\u00e3o Paulo'), /S\u00e3o Paulo/)
+  }))
+
+test('spaces separate URLs, and where the shell has split them, the message says what to do', () =>
+  withFolder(async (cwd) => {
+    const [dead, live] = [`http://${nowhere}`, replicas.url(0)]
+    await succeeds(shell(cwd, `epaxos keys --url '${dead} ${live}'`))
+    await refused(shell(cwd, `epaxos replica --follow ${dead} ${live}`), /too many arguments.*commas between addresses/)
+    await refused(shell(cwd, `epaxos replica --follow ${dead}, ${live}`), /empty element: .*a space after one/)
+    writeFileSync(join(cwd, 'config.json'), JSON.stringify({ follow: [], client: nowhere }))
+    await refused(shell(cwd, 'epaxos replica --config config.json'), /follow\S+ in config.json is empty/)
+  }))
+
+test('an empty listing says that nothing has its prefix, and what was probably meant', () =>
+  withFolder(async (cwd) => {
+    for (const [line, message] of [
+      ['timers list', "timers: no timer starts with 'list'; to list all, omit PREFIX"],
+      ['timers failed', "timers: no timer starts with 'failed'; did you mean --failed?"],
+      ['timers retry', "timers: no timer starts with 'retry'; did you mean --retry?"],
+      [
+        "timers 'r/*' --failed",
+        "timers: no failed timer starts with 'r/*'; PREFIX is not a pattern: did you mean 'r/'?",
+      ],
+      ["keys 'k*'", "keys: no key starts with 'k*'; PREFIX is not a pattern: did you mean 'k'?"],
+      ["keys '*'", "keys: no key starts with '*'; to list all, omit PREFIX"],
+      ['keys absent', "keys: no key starts with 'absent'"],
+      ['timers --failed', ''],
+    ]) {
+      const { code, stdout, stderr } = await shell(cwd, `epaxos ${line}`)
+      assert.equal([code, stdout, stderr], [0, '', message && `epaxos: ${message}\n`], line)
+    }
+    const { stdout, stderr } = await shell(cwd, "epaxos put 'k*' v && epaxos keys 'k*' && epaxos del 'k*'")
+    assert.equal([stdout, stderr], ['k*\n', ''])
+  }))
+
+test('a file of Redis, and a device instead of a file, are refused with what to use instead', () =>
+  withFolder(async (cwd) => {
+    const restore = (file: string) => `epaxos restore ${file} --data data --id 0 --replicas 1`
+    for (const start of ['REDIS0012', 'VALKEY080', '*2\r\n$6\r\nSELECT\r\n']) {
+      writeFileSync(join(cwd, 'dump.rdb'), start.padEnd(100))
+      assert.match((await shell(cwd, restore('dump.rdb'))).stderr, /is a file of Redis: .*`epaxos import`/)
+    }
+    assert.match((await shell(cwd, `echo | ${restore('/dev/stdin')}`)).stderr, 'to read a pipe, pass - instead')
+    for (const path of ['/dev/stdout', '/dev/fd/1 > out'])
+      await refused(shell(cwd, `epaxos backup ${path}`), /to write to standard output, pass - instead/)
+  }))
+
+test('the variable of a flag that decides what one call does is refused, and the job of a lock does not start', () =>
+  withFolder(async (cwd) => {
+    await refused(shell(cwd, 'EPAXOS_TTL=30s epaxos lock l -- touch ran'), /--ttl .*unset EPAXOS_TTL/)
+    assert.not(existsSync(join(cwd, 'ran')))
+    await refused(shell(cwd, 'EPAXOS_DELETE=false epaxos timers'), /--delete .*unset EPAXOS_DELETE/)
+    await succeeds(shell(cwd, 'EPAXOS_TTL=30s EPAXOS_FORCE=true EPAXOS_ID=1 EPAXOS_VALUES=true epaxos keys'))
+  }))
+
 test('a zero in a table of regions is a missing measurement', () => {
   const read = (...roundTripMs: number[][]) => regionTable({ regions: ['a', 'b'], roundTripMs }).roundTripMs.join(';')
   assert.is(read([0, 40], [0, 0]), '0,40;40,0')
   assert.is(read([1, 0], [40, 1]), '1,40;40,1')
   assert.is(read([1, 30], [50, 1]), '1,40;40,1')
-  assert.is(read([0, 0], [0, 0]), '0,0;0,0')
 })
 
 test('- is standard input wherever a file is read', async () => {

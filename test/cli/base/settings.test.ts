@@ -11,6 +11,7 @@ import {
   decimal,
   type Environment,
   type Flags,
+  flagName,
   integer,
   list,
   readSecret,
@@ -98,6 +99,24 @@ test('every kind is read from all three', () => {
     for (const [name, value] of Object.entries(expected)) assert.equal(settings[name as keyof typeof expected], value)
   }
   assert.equal(read(['--peers', 'a:1', '--peers=b:2']).settings.peers, ['a:1', 'b:2'])
+})
+
+test('a flag that decides what one call does has no variable, but other commands ignore that variable', () => {
+  for (const name of ['ttl', 'wait', 'minHold', 'value', 'file', 'delete', 'retry', 'replace', 'force']) {
+    const [own, variable, flag] = [{ [name]: text('X', '') }, variableName(name), `--${flagName(name)}`]
+    const given = (args: string[], environment: Environment) =>
+      readSettings(own, argumentsOf(own, args), environment, variables).settings[name]
+    for (const args of [[], [flag, 'x']])
+      throws(() => given(args, { [variable]: 'y' }), ['configuration', new RegExp(`^${flag} .*unset ${variable},`)])
+    assert.equal([given([flag, 'x'], {}), given(['--config', fileOf(`{"${name}": "z"}`)], {})], ['x', 'z'])
+    assert.is(read([], { [variable]: 'y', EPAXOS_ID: '1' }).settings.id, 1)
+  }
+})
+
+test('whitespace separates the URLs of a list, and no other values', () => {
+  const peersOf = (text: string) => read(['--peers', text]).settings.peers
+  for (const gap of [' ', '\n', ' \t ', ' , ']) assert.equal(peersOf(`http://a${gap}wss://b`), ['http://a', 'wss://b'])
+  assert.equal(peersOf('San Jose, b'), ['San Jose', 'b'])
 })
 
 test('numbers below zero are arguments, and what follows -- is', () => {
