@@ -47,7 +47,7 @@ export interface ReplicaParts {
   readonly server: ChosenServer
   readonly security: Security
   readonly clock: Clock
-  /** See `ReplicaPlatform.runtime`. */
+  /** The same time as `clock`, with random numbers, for the clients of the replica in this process. */
   readonly runtime: Runtime
   // The build strips the rest from the declarations, which must compile without the types of Node.
   /** @internal */
@@ -108,7 +108,7 @@ async function openParts<Made>(
   // The engine is created before anything is written, because there may not be enough memory for it.
   const engine = await makeEngine(platform, resolved, asked.members)
   const common = { options: resolved, server, platform, clock: platform.clock, runtime: platform.runtime }
-  // With `listen`, the peer address need not be on this machine, so it says nothing about the id.
+  // A peer address on another machine hints at a wrong id, except with `listen`, which is meant for that case.
   const isLocal = resolved.listen === null
   if (data === null) {
     trySnapshot(resolved.machine)
@@ -118,7 +118,8 @@ async function openParts<Made>(
   }
   const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal ?? DEFAULT_JOURNAL)
   try {
-    // At a later start the state is about to be replaced, and a crash may have left it unreadable.
+    // Test that the machine can take a snapshot, but only at the first start. At a later one its state is about to be
+    // replaced, and a crash may have left it unreadable.
     if (disk.isNew) trySnapshot(resolved.machine)
     // Check the id before the directory records it.
     if (disk.isNew && isLocal) await platform.assertOwnMachine(asked)
@@ -205,7 +206,7 @@ export function runnerOptions(parts: RunnerParts, failed: (error: Error) => void
       space: disk.space,
       checkpointLimits: checkpointLimits(options, disk.space),
     }),
-    // A directory in memory has no files to watch, and no path at which poison commands could be recorded.
+    // A directory in memory has no files to watch, and no path at which to record a command that crashes every start.
     ...(disk?.files !== undefined && { files: disk.files, directory: disk.directory.path }),
     transport: platform.transport(links),
     clock: platform.clock,
@@ -261,7 +262,7 @@ async function securityOf(options: ResolvedOptions, self: LocalNode, disk: Disk 
   return security
 }
 
-/** TLS cannot be enabled by a rolling restart, so only the replicas that start a cluster are asked for it. */
+/** TLS cannot be enabled by a rolling restart, so it is required only of the replicas that start a cluster. */
 function requiresTls(options: ResolvedOptions, self: LocalNode, disk: Disk | null): boolean {
   if (options.waivesTls) return false
   if (disk === null) return true
@@ -271,8 +272,9 @@ function requiresTls(options: ResolvedOptions, self: LocalNode, disk: Disk | nul
 }
 
 /**
- * An empty directory may replace the lost one of a member whose cluster has no TLS. So a replica whose peer port lacks
- * TLS is refused only when no such cluster has contacted it.
+ * Returns why a replica must not bootstrap: its peer port is exposed without TLS. An empty directory may replace the
+ * lost one of a member whose cluster has no TLS. So the refusal applies only when no such cluster has contacted the
+ * replica.
  */
 function bootstrapRefusal(options: ResolvedOptions, { address, members }: LocalNode): { refusal: Error } | null {
   const exposed = [address, options.listen ?? address].find(({ host }) => !isLoopback(host))

@@ -37,7 +37,7 @@ export interface CallQueueOptions {
   readonly entry?: Pick<Requests, 'read'>
   readonly clock: Pick<Clock, 'now' | 'after'>
   readonly requestTimeoutMs: number
-  /** Whether the calls form a stream. */
+  /** Whether the calls must take effect in the order in which they were made. They then share a numbered stream. */
   readonly isOrdered: boolean
   /** Whether the replica will never be ready again. */
   readonly hasEnded: () => boolean
@@ -67,7 +67,10 @@ interface Call extends Pick<CallOptions, 'read'> {
 /** Submits the calls of an embedding application, and retries those that certainly have not run. */
 export class CallQueue {
   readonly #options: CallQueueOptions
-  /** Counts the replica's copies of the submitted calls. The waiting ones are the application's own memory. */
+  /**
+   * Counts the replica's copies of the submitted calls against its memory budget. The waiting ones are the
+   * application's own memory.
+   */
   readonly #account: Account
   readonly #holds: WriteHolds
   #calls = 0
@@ -84,7 +87,10 @@ export class CallQueue {
     this.#holds = new WriteHolds(options.clock, options.requestTimeoutMs)
   }
 
-  /** Makes later calls wait; see `HoldWrites`. */
+  /**
+   * Makes later calls wait, for a limited time. The returned function ends the wait, and returns whether all of them
+   * have waited until then.
+   */
   hold(): () => boolean {
     return this.#holds.add(this.#calls)
   }
@@ -112,7 +118,7 @@ export class CallQueue {
     this.#send(call)
     const beforeMs = this.#burstMs
     this.#burstMs += clock.now() - startMs
-    // The timer runs once the event loop has turned, so calls that are spread over many turns never wait.
+    // The timer ends the burst once the event loop has turned, so calls that are spread over many turns never wait.
     if (beforeMs < BURST_MS / 2 && this.#burstMs >= BURST_MS / 2) clock.after(0, () => this.#endBurst())
   }
 

@@ -4,7 +4,6 @@ import type { Membership } from '../../core/protocol/membership.ts'
 export class ClientUrls {
   readonly #ownId: () => number | null
   readonly #ownUrl: string
-  /** The known URLs, by member id. */
   readonly #known = new Map<number, string>()
   /** The URLs by row of {@link #listed}. The array is replaced, never mutated: servers detect changes by identity. */
   #urls: readonly string[] = []

@@ -56,7 +56,9 @@ type LocalCallsOptions = CallQueueOptions & { readonly replica: Requests }
 /** The promise API for an application that embeds a replica: each call submits one command and returns its result. */
 export class LocalCalls {
   readonly #options: LocalCallsOptions
-  /** They are created by the first call, because each has an account in the memory budget. */
+  /**
+   * The queues are created by the first call, so that a replica without local calls opens no memory accounts for them.
+   */
   #queues: Readonly<Record<'writes' | 'reads', CallQueue>> | null = null
   readonly #order = new ReadOrder()
 
@@ -74,12 +76,15 @@ export class LocalCalls {
     return this.#queues[name]
   }
 
-  /** See `HoldWrites`. */
+  /**
+   * Makes later writes wait, for a limited time, while a watch starts. The returned function ends the wait, and returns
+   * whether all of them have waited until then.
+   */
   holdWrites(): () => boolean {
     return this.#queue('writes').hold()
   }
 
-  /** See `Replica.propose`. */
+  /** Proposes a command, and resolves with its result. `bound` are abort signals in addition to that of the options. */
   propose(command: Uint8Array, options: ProposeOptions, bound: Signals): Promise<Uint8Array> {
     return unlessInMachine(async () => {
       const [session, signals] = takeSignal(options, bound)
@@ -91,13 +96,14 @@ export class LocalCalls {
         return encodeGroup([command], hasSession ? (session as GroupOptions) : undefined)
       })
       const send = () => this.#queue('writes').call(group, { signals })
-      // A replica that has ended refuses the write, and would refuse the open reads too if they were moved.
+      // A write first moves the open reads into the log, so that it cannot overtake them. That is skipped on a replica
+      // that has ended: it refuses the write anyway, and would refuse the moved reads too.
       const { hasEnded, replica } = this.#options
       return await (hasEnded() && replica.notReady !== null ? send() : this.#order.write(send))
     })
   }
 
-  /** Runs a linearizable read, which keeps the place among the writes that {@link propose} would give it. */
+  /** Runs a linearizable read, in the same order relative to this object's writes as if it were proposed. */
   queryInOrder(command: Uint8Array, signals: Signals): Promise<Uint8Array> {
     const group = built(() => encodeGroup([command]))
     return this.#order.read((isLogged) =>
@@ -105,7 +111,7 @@ export class LocalCalls {
     )
   }
 
-  /** See `Replica.query`. */
+  /** Runs a read-only command, and resolves with its result. `bound` are abort signals, as for {@link propose}. */
   query(command: Uint8Array, options: QueryOptions, bound: Signals): Promise<Uint8Array> {
     return unlessInMachine(async () => {
       const [rest, signals] = takeSignal(options, bound)
@@ -121,7 +127,10 @@ export class LocalCalls {
   }
 }
 
-/** Returns the entry for the requests from this process: the replica, behind the check of its machine if it has one. */
+/**
+ * Returns the entry for the requests from this process: the replica, behind the state machine's `check` of each
+ * request, if it has one.
+ */
 export function localEntry(replica: Requests, check: RequestCheck | null): Pick<Requests, 'submit' | 'read'> {
   const { follower } = replica
   if (check === null && follower === undefined) return replica

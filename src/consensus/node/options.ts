@@ -197,17 +197,17 @@ export interface ResolvedOptions
     >
   > {
   readonly machine: StateMachine
-  /** Null if the option is absent. */
+  /** The journal that the options name; null if they name none. */
   readonly journal: JournalKind | null
   /** Null for the default. */
   readonly checkpointIntervalBytes: number | null
   /** Null for the default. */
   readonly memoryLimitBytes: number | null
   readonly defaultMemoryLimitBytes: number
-  /** Null for a member or a learner. */
+  /** Which cluster a follower follows, and how; null for a member or a learner. */
   readonly follow: FollowSettings | null
   readonly followerSecret: Secrets
-  /** Null for a learner and a follower. */
+  /** The id of an initial member; null for a learner and a follower. */
   readonly id: number | null
   /** The addresses of the initial members, by id; empty for a learner. */
   readonly peers: readonly Address[]
@@ -216,17 +216,17 @@ export interface ResolvedOptions
   /** The address to bind instead; null for none. */
   readonly listen: Address | null
   readonly data: string | null
-  /** Null to choose automatically. */
+  /** The server of the peer port; null to choose automatically. */
   readonly server: ServerKind | null
   readonly secret: Secrets
   readonly tls: TlsFiles | null
   /** Whether the option `tls` is false. */
   readonly waivesTls: boolean
-  /** Empty if nothing is advertised. */
+  /** The URL that is advertised to clients; empty if there is none. */
   readonly clientUrl: string
   /** The highest cluster version that this binary and its state machine support. */
   readonly known: ClusterVersion
-  /** Null if the machine accepts every request from this process. */
+  /** The state machine's check of the requests from this process; null if it accepts them all. */
   readonly requestCheck: RequestCheck | null
 }
 
@@ -422,7 +422,10 @@ function commandLimit(options: ReplicaOptions, name: keyof CommandLimits): numbe
   return value
 }
 
-/** Includes the stack, because the error may come from the user's state machine. */
+/**
+ * Emits a process warning for a failed replica. It includes the stack, because the error may come from the user's state
+ * machine.
+ */
 function warnOfFailure({ message, stack = '' }: Error): void {
   process.emitWarning(`the replica has failed: ${message}`, { type: 'EpaxosWarning', detail: stack })
 }

@@ -91,7 +91,10 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     return assemble(options, construct)
   }
 
-  /** @param follow creates a follower, which needs the client library */
+  /**
+   * @param follow creates a follower. It is passed in because it needs the client library, which this layer cannot
+   * import
+   */
   protected constructor(parts: AnyParts, follow?: (parts: FollowerParts, failed: (error: Error) => void) => Service) {
     const { options, security, clock } = parts
     this.#clock = clock
@@ -118,14 +121,13 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   }
 
   /**
-   * What the servers use this replica through; see `requestsOf`. A view from {@link withSignal} cannot be served.
+   * The interface through which the servers use this replica. A view from {@link withSignal} cannot be served.
    * @internal
    */
   get [REQUESTS](): Requests | undefined {
     return #service in this ? this.#service : undefined
   }
 
-  /** The state machine of this replica. */
   protected get machine(): StateMachine {
     return this[CALLS].machine
   }
@@ -153,7 +155,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
     return this[CALLS].query(command, options, this[SIGNALS])
   }
 
-  /** Like {@link query}, but keeps the place among the writes that {@link propose} would give the read. */
+  /** Like {@link query}, but in the same order relative to this object's writes as if the read were proposed. */
   protected queryInOrder(command: Uint8Array): Promise<Uint8Array> {
     return this[CALLS].queryInOrder(command, this[SIGNALS])
   }
@@ -355,7 +357,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
 
   /** Stops accepting commands, waits up to the request timeout for those in flight, syncs the journal and closes. */
   close(): Promise<void> {
-    // Called by the state machine or the logger, it must not stop the replica in the middle of a command.
+    // If the state machine or the logger calls this, closing is deferred, so that it does not interrupt a command.
     this.#closing ??= isInUserCode() ? Promise.resolve().then(() => this.#close()) : this.#close()
     return this.#closing
   }

@@ -35,7 +35,7 @@ export function selfByOptions({ id, peers, address }: Placement, clusterVersion:
 /**
  * Derives the identity from the data directory. The directory overrides the options, so that the command line of a
  * replica never has to change. Before the first membership change, the addresses come from the options if these list
- * the same number of members; the other members are given a new address in the same way.
+ * the same number of members, so that an operator can move a member to a new address.
  *
  * @param owner the identity in the directory, with the addresses of its last start
  * @param newest the start of the directory's current epoch; null in epoch 0

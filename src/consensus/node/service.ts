@@ -56,7 +56,7 @@ export interface ServiceOptions
   extends Pick<ResolvedOptions, 'machine' | 'clientUrl' | 'cluster' | 'durability' | 'engine' | 'logger'> {
   readonly security: Security
   readonly server: ServerKind
-  /** Why that server was chosen, for the log. */
+  /** Why the peer port uses that kind of server, for the log. */
   readonly serverReason?: string
   /** The data directory, which is closed with the service. */
   readonly directory?: { close(): Promise<void> } | undefined
@@ -83,7 +83,7 @@ export class ReplicaService implements Service {
   readonly #options: ServiceOptions
   readonly #urls: ClientUrls
   readonly #readinessLog: ReadinessLog
-  /** The runtime that each peer has last announced, by id. */
+  /** The version of Node and the platform that each peer has last announced, by id. */
   readonly #runtimes = new Map<number, string | undefined>()
   /** What was last passed to the log: the text of {@link notReady}, and the warning about membership changes. */
   #loggedReason: string | null | undefined
@@ -182,7 +182,7 @@ export class ReplicaService implements Service {
     return this.#runner.requests.openStream()
   }
 
-  /** Also logs the reason if it has changed. */
+  /** Why the replica is not ready; null if it is. Reading it also logs the reason if that has changed. */
   get notReady(): NotReady | null {
     const { notReady, isClosing } = this.#runner.node
     const text = notReady?.text ?? null

@@ -3,7 +3,7 @@
 /** The machine of a `Replica` whose type does not name one. All methods compile, and are checked at run time. */
 export type AnyMachine = ReturnType<typeof JSON.parse>
 
-/** No value has this type, and the compiler's error shows `Why`. */
+/** No value has this type, so passing an argument for it is a compile error, whose message shows `Why`. */
 export interface Unsupported<Why extends string> {
   readonly unsupported: Why & never
 }

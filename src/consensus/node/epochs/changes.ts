@@ -18,6 +18,7 @@ import type { MemoryLimit } from '../limits/memory-limit.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
 
+/** How long a replica needs to leave its own bootstrap after an existing cluster has dialled it, in ms. */
 const GIVE_WAY_MS = 500
 
 /** A change request. An upgrade has its target version filled in. */
@@ -54,7 +55,7 @@ function typed<Value>(name: string, value: Value, type: 'string' | 'number' | 'b
   throw new EpaxosError(ErrorCode.badChange, `invalid ${name} of a change: must be a ${type}, got ${typeof value}`)
 }
 
-/** What it takes to validate a change, and to ask a learner for its identity. */
+/** The parts that are needed to validate a change, and to ask a learner for its identity. */
 export interface ChangeContext {
   readonly node: NodeState
   readonly cluster: ClusterView
@@ -82,7 +83,7 @@ export async function changeOf(
   return next
 }
 
-/** Computes the same membership for the next epoch. Throws the same errors as {@link changeOf}. */
+/** Computes the membership of a next epoch with the same members. Throws the same errors as {@link changeOf}. */
 export function rolloverOf(members: Membership, cluster: ClusterView): Membership {
   return rolledOver(members, incarnationsOf(members, cluster))
 }
@@ -95,7 +96,10 @@ export function whyUnchangeable(members: Membership, cluster: ClusterView): stri
   return `replica ${memoryOnly.id} has durability memory, so the membership of its cluster cannot change`
 }
 
-/** Looks up member incarnations, which every change records. Throws an `EpaxosError` if the cluster cannot change. */
+/**
+ * Returns a lookup of the ids of the members' data directories, which every change records. Throws an `EpaxosError` if
+ * the cluster cannot change.
+ */
 function incarnationsOf(members: Membership, cluster: ClusterView): IncarnationOf {
   const reason = whyUnchangeable(members, cluster)
   if (reason !== null) throw new EpaxosError(ErrorCode.badChange, reason)

@@ -6,7 +6,7 @@ import type { NodeState } from './node-state.ts'
 
 /** What a replica knows about each member, including itself. Members are named by id. */
 export class ClusterView {
-  /** The handshake claims of the peers that were dialled in this epoch. */
+  /** What the peers that this replica has dialled in this epoch have said about themselves in the handshake, by id. */
   readonly claims = new Map<number, Claim>()
   /** The peers with durability "memory". */
   readonly memoryOnly = new Set<number>()
@@ -26,7 +26,7 @@ export class ClusterView {
     return row >= 0 && member.core.peers.alive(row)
   }
 
-  /** Which client requests a member refuses: one of `Refuses`. */
+  /** Which client requests a member refuses: `Refuses.nothing`, `writes` or `everything`. */
   refusesOf(id: number): number {
     const { role, member, linked } = this.#node
     if (role.kind !== 'member' || member === null) return linked.has(id) ? Refuses.nothing : Refuses.everything
@@ -34,14 +34,14 @@ export class ClusterView {
     return row < 0 ? Refuses.everything : member.core.refuses(row)
   }
 
-  /** See `Requests.forWrites`. */
+  /** The ids of the members that accept client writes. If there are none, the ids of those that still serve reads. */
   get forWrites(): readonly number[] {
     const members = (this.#node.identity.members?.members ?? []).map(({ id }) => ({ id, refuses: this.refusesOf(id) }))
     const minRefuses = Math.min(Refuses.writes, ...members.map(({ refuses }) => refuses))
     return members.flatMap(({ id, refuses }) => (refuses === minRefuses ? [id] : []))
   }
 
-  /** See `Requests.acceptsWrites`. */
+  /** Whether this replica accepts client writes now. */
   get acceptsWrites(): boolean {
     const { id, members } = this.#node.identity
     return members?.isReadOnly !== true && this.refusesOf(id) === Refuses.nothing
@@ -52,7 +52,7 @@ export class ClusterView {
     return id === this.#node.identity.id ? this.#node.identity : this.claims.get(id)
   }
 
-  /** False for a member that is known to have durability "memory": it cannot follow a change. */
+  /** False for a member that is known to have durability "memory": it cannot take part in a membership change. */
   isDurable(id: number): boolean {
     return id === this.#node.identity.id ? this.#isDurable : !this.memoryOnly.has(id)
   }

@@ -44,7 +44,7 @@ export interface EpochLinksOptions extends Pick<EpochRunnerOptions, 'startNonce'
 export class EpochLinks {
   readonly #options: EpochLinksOptions
   readonly #node: NodeState
-  /** The highest id under which each peer has dialled this non-member, keyed by cluster and peer. */
+  /** While this replica is no member: the highest id that each peer has given it when dialling, by cluster and peer. */
   readonly #dialledAs = new Map<string, number>()
   /** Ids that are in use in later epochs, and can therefore no longer be given to a learner. */
   readonly #taken = new Set<number>()
@@ -56,7 +56,10 @@ export class EpochLinks {
     this.#node = options.node
   }
 
-  /** Returns the callbacks for the transport, which pass exceptions to `fail`. It handles those of a handshake. */
+  /**
+   * Returns the callbacks for the transport. They pass exceptions to `fail`, except `handshakeState` and `admit`, whose
+   * exceptions the transport handles itself.
+   */
   handlers(fail: (error: Error) => void): TransportHandlers {
     return {
       frame: guarded(fail, this.#receive.bind(this)),
@@ -74,8 +77,8 @@ export class EpochLinks {
   }
 
   /**
-   * The transport of the {@link Member}. It sends only to peers in the same epoch: others would drop the frames, and
-   * their links are needed for a checkpoint.
+   * The transport that the member of the current epoch uses. It sends only to peers in the same epoch: others would
+   * drop the frames, and their links are needed for a checkpoint.
    */
   readonly ofMember: MemberTransport = {
     send: (peer, frame) => this.#node.linked.get(peer) === true && this.#options.transport.send(peer, frame),
@@ -124,8 +127,8 @@ export class EpochLinks {
   }
 
   /**
-   * Whether the peer is a learner that this replica feeds. Once it is a member, it is checked like any other peer,
-   * because it may be a copy of the directory from before.
+   * Whether the peer is the learner to which this replica sends the state, and so is admitted without checks. Once it
+   * is a member, it is checked like any other peer, because it may be a copy of its directory from before the change.
    */
   #expects(claim: Claim): boolean {
     const { role, members } = this.#node
@@ -134,8 +137,9 @@ export class EpochLinks {
   }
 
   /**
-   * Whether a peer dials a learner under the id of the member that the learner replaces, after it has already dialled
-   * it for the change. The later link would displace the one over which the learner receives the state.
+   * Whether a peer dials this replica under a lower id than before. A replica that replaces a member at the same
+   * address is dialled under its new id, and still under that of the replaced member. A link with the old id would
+   * displace the one over which it receives the state.
    */
   #isOutdated(peer: string, as: number): boolean {
     const highest = Math.max(as, this.#dialledAs.get(peer) ?? as)
@@ -151,7 +155,10 @@ export class EpochLinks {
     return Promise.resolve(claim.bootstrapped && claim.clusterId !== null ? 'yes' : 'foreign')
   }
 
-  /** Whether a connecting replica would not otherwise be dialled. One of the two needs a checkpoint from the other. */
+  /**
+   * Whether a replica that has connected must be dialled back, because it is not in the membership that this replica
+   * knows. One of the two then needs a checkpoint from the other.
+   */
   #isGuest({ id, bootstrapped, address }: Claim): boolean {
     const { members } = this.#node.identity
     return address !== '' && bootstrapped && (members === null || rowOf(members, id) < 0)
@@ -212,7 +219,9 @@ export class EpochLinks {
     }
   }
 
-  /** Dispatches a cross-epoch message; see `OtherEpochLinksOptions.heard`. */
+  /**
+   * Passes a message about a checkpoint, a join or an upgrade to the part that handles it. It may come from any epoch.
+   */
   heard(from: number, message: CheckpointMessage | LogMessage | VersionRequired): void {
     const { reconfiguration, upgrade } = this.#options
     const { identity, joining } = this.#node

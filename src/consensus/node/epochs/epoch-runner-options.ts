@@ -19,27 +19,31 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   extends NodeOptions,
     Pick<MemoryBudgetOptions, 'clientBudgetBytes' | 'smallBytes'>,
     Pick<MemoryLimitOptions, 'memoryLimitBytes' | 'defaultMemoryLimitBytes'> {
-  /** The runner puts the machine behind a gate, and its parts get only that. */
+  /** The runner wraps the machine in a `MachineGate`, which blocks access while the state is being replaced. */
   readonly machine: Machine
-  /** The identity in the epoch that {@link newestEpochStart} returns, or that of a learner. */
+  /** The identity in the newest epoch of the data directory, or that of a learner. */
   readonly identity: Identity
-  /** The result of {@link newestEpochStart} for the data directory. */
+  /** How the newest epoch of the data directory has started; null for epoch 0, and for a learner. */
   readonly epochStart: EpochStart | null
-  /** A transport that is not started yet, created with this identity and, after epoch 0, with {@link peersIn}. */
+  /** A transport that is not started yet, created with this identity and the addresses of the peers in that epoch. */
   readonly transport: Transport
-  /** The version that the data directory requires; absent for durability "memory". */
+  /**
+   * Records the cluster version that a binary must support to open the data directory; absent for durability "memory".
+   */
   readonly needs?: RequiredVersion
   /** The files that the next start needs; not watched if absent. */
   readonly files?: RequiredFiles
   /** The limits on each command that this replica accepts. */
   readonly commandLimits: CommandLimits
-  /** See `ReplicaOptions.workCredit`. */
+  /** Whether a rare write may exceed the limit on the work of one command. */
   readonly workCredit: boolean
-  /** The shares of this replica's memory and disk. */
+  /**
+   * How much of its memory and disk this replica has for the backlog and the links, for sessions, and for the journal.
+   */
   readonly ownShares: Shares
   /** The delay of an automatic upgrade after all members support a newer version. */
   readonly upgradeAfterMs: number
-  /** Where that delay is counted across restarts; only in memory if absent. */
+  /** Stores when the delay of the automatic upgrade began, so that it survives restarts. Without it, it does not. */
   readonly pendingUpgrade?: PendingUpgradeStore
   /** Creates the engine for a later epoch; the first one uses `engine`. */
   readonly makeEngine: (members: Membership) => Promise<Engine>

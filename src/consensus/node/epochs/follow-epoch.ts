@@ -46,7 +46,8 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
   }
   const throwIfAborted = () => {
     if (node.isClosing) throw new EpaxosError(ErrorCode.closed, 'the replica is closed')
-    // The replica may have votes in that epoch which the checkpoint lacks. `beginning` changes before `identity` does.
+    // If the replica has entered another epoch meanwhile, it may have voted there, and the checkpoint would erase those
+    // votes. `beginning` is compared too, because it changes before `identity` does.
     if (node.identity !== identity || node.beginning !== beginning) {
       throw new EpaxosError(ErrorCode.closed, 'this replica has entered another membership epoch in the meantime')
     }
@@ -60,7 +61,10 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
   return start
 }
 
-/** If the checkpoint cannot be written after the member was frozen for it, only a restart restores the old state. */
+/**
+ * Writes the checkpoint as this replica's own. If the checkpoint is unusable, the frozen member resumes. If the disk
+ * fails, the replica stops, and a restart finds out which epoch the directory is in.
+ */
 async function enterOrFail(entering: EnterEpochOptions, { node, failed }: FollowOptions): Promise<void> {
   const { member } = node
   try {

@@ -32,7 +32,7 @@ const AHEAD_MS = 500
 /** After this long without a peer of the later epoch, the replica follows other peers to an intermediate epoch. */
 const LOST_MS = 5000
 
-/** This membership counts no votes: it only bounds the decoding of cross-epoch messages. */
+/** The decoder needs a membership, but cross-epoch messages do not depend on one, so any will do. */
 const PLACEHOLDER_MEMBERS = initialMembership(['anybody:1'])
 
 export interface OtherEpochLinksOptions {
@@ -67,7 +67,7 @@ interface Later {
 
 /**
  * Links between replicas of different epochs (protocol.md §11). The replica that is behind can only fetch a checkpoint:
- * its consensus messages are ignored. A learner also receives the executed batches (learner-feed.ts).
+ * its consensus messages are ignored. A learner also receives the batches that have executed since its checkpoint.
  */
 export class OtherEpochLinks {
   /** The epoch of the peers, if it is later than this replica's; otherwise null. */
@@ -76,7 +76,7 @@ export class OtherEpochLinks {
   isInstalling = false
   readonly #options: OtherEpochLinksOptions
   readonly #sender: CheckpointSender
-  /** The handshake claims of the connected peers, by id. */
+  /** What each connected peer has said about itself in the handshake, by id. */
   readonly #peers = new Map<number, Claim>()
   #later: Later | null = null
   /** When a peer of the later epoch was last connected, in ms. */
@@ -101,7 +101,7 @@ export class OtherEpochLinks {
     })
   }
 
-  /** See {@link CheckpointFetcher.waitsFor}; refers to the checkpoint of the later epoch. */
+  /** Describes what the fetch of a later epoch's checkpoint is waiting for; null if there is no fetch. */
   get waitsFor(): string | null {
     return this.#later?.fetcher.waitsFor ?? null
   }
@@ -155,7 +155,10 @@ export class OtherEpochLinks {
     this.#later?.fetcher.down(peer)
   }
 
-  /** Handles a cross-epoch frame; see `TransportHandlers.frame`. Throws an `EpaxosError` if it is malformed. */
+  /**
+   * Handles a cross-epoch frame. Returns false if its checksum is wrong, so that its link is closed. Throws an
+   * `EpaxosError` if it is malformed.
+   */
   receive(from: number, bytes: Uint8Array): boolean {
     const frame = unsealed(bytes)
     if (frame === null) return false
@@ -165,7 +168,8 @@ export class OtherEpochLinks {
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)
-      // A copy of a wrong state would give an outvoted replica a second vote.
+      // A replica whose state differs from that of a majority sends no checkpoint: a copy would support the wrong
+      // state.
       if (this.#options.node.member?.core.isOutvoted) return
       this.#sender.receive(from, message, NOTHING, this.#options.clock.now())
       this.#startPolling()
@@ -210,7 +214,7 @@ export class OtherEpochLinks {
     })
   }
 
-  /** Whether it is time to fetch a checkpoint of the later epoch. */
+  /** Whether to fetch a checkpoint of the later epoch now, instead of waiting to reach that epoch by execution. */
   #isTime({ epoch, sinceMs }: Later): boolean {
     const { clock, node } = this.#options
     if ((this.#reached >= 0 && clock.now() - sinceMs < AHEAD_MS) || node.isClosing || this.isInstalling) return false

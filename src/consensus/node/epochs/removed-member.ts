@@ -11,7 +11,7 @@ import { Incarnations } from '../identity/incarnations.ts'
 export interface RemovedMemberOptions {
   readonly identity: Identity
   readonly start: EpochStart
-  /** The epoch state, in the epoch of `start`. */
+  /** Tracks which members of the new epoch have a checkpoint of it. */
   readonly epochs: Epochs
   readonly nonce: Uint8Array
   readonly journal: Journal
@@ -23,8 +23,9 @@ export interface RemovedMemberOptions {
 }
 
 /**
- * A removed replica. It serves the closing checkpoint until a quorum of the new members has shown that they hold it, or
- * a later one, durably (protocol.md §11). Shutting it down earlier could lose acknowledged writes.
+ * A removed replica. It serves the checkpoint that ended its last epoch until a quorum of the new members has shown
+ * that they hold it, or a later one, durably (protocol.md §11). Shutting it down earlier could lose acknowledged
+ * writes.
  */
 export class RemovedMember {
   readonly #options: RemovedMemberOptions
@@ -78,7 +79,7 @@ export class RemovedMember {
 
   #heard(peer: number, { epoch, replicas }: Claim): void {
     const { epochs, start, logger, mayLeave } = this.#options
-    // A learner holds no state yet.
+    // A learner, which reports 0 replicas, does not count: it has no durable checkpoint yet.
     if (replicas > 0) epochs.notePeerEpoch(peer, epoch)
     if (this.#left || !epochs.mayLeave) return
     this.#left = true

@@ -7,7 +7,7 @@ import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
 
 export interface EpochRolloverOptions {
-  /** 0 for no limit. */
+  /** The size of the backlog above which the epoch rolls over; 0 for no limit. */
   readonly limitBytes: number
   readonly node: Pick<NodeState, 'notReady' | 'linked'> & {
     readonly member: Pick<Member, 'backlog' | 'hasSpace'> | null
@@ -35,7 +35,8 @@ const POSTPONE_MS = 3000
 const RETRY_MS = 10_000
 
 /**
- * A peer is no longer waited for after this long without progress, or after as long as it had progressed, if longer.
+ * A rollover waits for a peer's stalled transfer for this long, or for as long as the transfer had been making
+ * progress, whichever is longer.
  */
 const PROGRESS_TIMEOUT_MS = 10_000
 
@@ -59,13 +60,14 @@ interface Rejoin extends Progress {
 const DOWN: Rejoin = { minInstances: Number.POSITIVE_INFINITY, sinceMs: 0, atMs: Number.NEGATIVE_INFINITY }
 
 /**
- * Bounds the backlog that a down member causes on the others (protocol.md §11). Above the limit, or when it fills its
- * memory, they start the next epoch with the same members, which drops the backlog. No member is removed: the one that
- * was down returns through a checkpoint of the current epoch. Every member decides this independently, and the first
- * proposal wins.
+ * Bounds the backlog: what the other members retain for one that is down (protocol.md §11). Above the limit, or when it
+ * fills its memory, they start the next epoch with the same members, which drops the backlog. No member is removed: the
+ * one that was down returns through a checkpoint of the current epoch. Every member decides this independently, and the
+ * first proposal wins.
  *
  * A rollover would restart any state transfer, so it is postponed while a transfer makes progress. Each member notifies
- * the others of the transfers that it sees. The wait ends before the backlog fills the journal (journal-share.ts).
+ * the others of the transfers that it sees. The wait ends, as overdue, before the backlog fills the journal's share of
+ * the disk.
  */
 export class EpochRollover {
   readonly #options: EpochRolloverOptions
@@ -102,7 +104,10 @@ export class EpochRollover {
     this.#fetches.set(peer, { chunk, sinceMs, atMs: nowMs })
   }
 
-  /** Called when a new epoch has started: every peer gets another attempt. */
+  /**
+   * Called when a new epoch has started. Forgets the fetches, so that a peer whose fetch had stalled is waited for
+   * again.
+   */
   begin(): void {
     this.#fetches.clear()
   }
@@ -130,7 +135,7 @@ export class EpochRollover {
     // A peer that waits for a checkpoint which is still being written cannot make progress, so it does not time out.
     for (const [peer, fetch] of this.#fetches) {
       if (isTransferringHere && isRecent(fetch, nowMs)) this.#fetches.set(peer, { ...fetch, atMs: nowMs })
-      // A peer also closes its links while it loads the checkpoint, so it is waited for as long as no client suffers.
+      // A disconnected peer may just be loading the checkpoint. So it is waited for until the backlog throttles writes.
       if (isOverdue || (kept.fillsJournal && !node.linked.has(peer))) this.#fetches.delete(peer)
     }
     if (isOverdue) this.#rejoins.clear()

@@ -12,7 +12,7 @@ const STEADY_PART = 1 / 100
 export interface UpgradeTimerOptions {
   /** How long all members must support a newer version before the automatic upgrade. */
   readonly afterMs: number
-  /** Absent if the replica has no data directory. */
+  /** Stores when the count began; absent if the replica has no data directory. */
   readonly pendingUpgrade?: PendingUpgradeStore | undefined
   readonly clock: Pick<Clock, 'now' | 'wall'>
   readonly logger: Logger
@@ -20,7 +20,7 @@ export interface UpgradeTimerOptions {
 
 /** Counts the time since all members first supported a newer cluster version, across restarts. */
 export class UpgradeTimer {
-  /** Null while no count is running. Only this class changes it. */
+  /** The version that is waited for, and since when; null while no count is running. Only this class changes it. */
   pending: PendingUpgrade | null
   readonly #options: UpgradeTimerOptions
   /** When the count began, and since when all members are up, in ms of the monotonic clock, which does not jump. */
@@ -31,7 +31,7 @@ export class UpgradeTimer {
     const { pendingUpgrade, clock } = options
     this.#options = options
     this.pending = pendingUpgrade?.read() ?? null
-    // A time in the future stays on disk, because it may be this start whose clock is wrong.
+    // A stored time in the future counts as now. It is not overwritten, because the clock may be wrong only now.
     if (this.pending !== null) this.#sinceMs = clock.now() - Math.max(clock.wall() - this.pending.sinceMs, 0)
   }
 

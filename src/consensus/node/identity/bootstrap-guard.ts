@@ -14,7 +14,7 @@ export const LISTEN_MS = 3000
 /** A member that has not dialled for this long is considered gone. */
 const GONE_MS = 10_000
 
-/** After this time, all live members have dialled twice. */
+/** This long after the first dial, all live members have dialled twice, so the warning counts them correctly. */
 const SETTLED_MS = 2500
 
 const POLL_MS = 100
@@ -29,7 +29,7 @@ export interface BootstrapRules {
   readonly refusal?: Error
 }
 
-/** Returns null for a learner. */
+/** Returns the identity as that of a member; null for a learner, which has no membership. */
 export function asMember(identity: Identity): MemberIdentity | null {
   const { members } = identity
   return members === null ? null : { ...identity, members }
@@ -37,7 +37,8 @@ export function asMember(identity: Identity): MemberIdentity | null {
 
 /**
  * Returns the initial identity of a replica with a new directory. It starts as a learner if it must not bootstrap, or
- * if it would bootstrap alone and therefore immediately. A replica on port 0 cannot be known to any cluster.
+ * if it would bootstrap alone and therefore immediately. A single replica on port 0 need not wait, because no cluster
+ * can know its address.
  */
 export function firstOf(identity: Identity, { initialMember, refusal }: BootstrapRules): Identity {
   const isAlone = initialMember?.members.members.length === 1 && parseAddress(initialMember.address).port !== 0
@@ -47,7 +48,7 @@ export function firstOf(identity: Identity, { initialMember, refusal }: Bootstra
 export interface BootstrapGuardOptions extends BootstrapRules {
   /** The peer address of this replica. */
   readonly address: string
-  /** Callbacks that enter the bootstrap, and that leave it to wait for being added to a cluster. */
+  /** `bootstrap` enters the bootstrap. `wait` leaves it, to wait until the replica is added to a cluster. */
   readonly bootstrap: () => void
   readonly wait: () => void
   /** Whether a member is sending the state to this replica, or has sent it. The replica then must not bootstrap. */
@@ -63,7 +64,10 @@ interface Dialler {
   /** The id under which the member dials this replica. */
   readonly as: number
   readonly atMs: number
-  /** The number of dials. A member that adds this replica dials twice, with the id of the next learner. */
+  /**
+   * The number of dials under that id. A member that is about to add this replica dials at most twice, so only a third
+   * dial shows that the cluster lists this replica as a member.
+   */
   readonly times: number
 }
 
@@ -181,7 +185,8 @@ export class BootstrapGuard {
     }
     if (initialMember === null || isLearning() || silentMs < (this.#wasDialled ? GONE_MS : LISTEN_MS)) return
     if (refusal !== undefined) return this.#contact.reject(refusal)
-    // A single member would serve clients immediately. Several need each other, and any that kept its disk refuses.
+    // A cluster of one would serve clients at once, beside the cluster that has dialled. A larger one needs all its
+    // members for the bootstrap, and any member that has kept its disk refuses it.
     if (this.#wasDialled && initialMember.members.members.length === 1) return
     this.#waits = false
     this.#stopTimer()

@@ -21,7 +21,6 @@ export class Handshakes implements TurnPart {
   readonly #refusals: Refusals
   /** The refusals by replicas that are not members. */
   readonly #others = new Refusals(0)
-  /** The last bootstrap status that was logged. */
   #loggedBootstrap = ''
 
   constructor(member: HandshakesParts) {
@@ -53,13 +52,19 @@ export class Handshakes implements TurnPart {
     return this.#member.incarnations.handshakeState
   }
 
-  /** See `TransportHandlers.admit`. */
+  /**
+   * Decides whether to admit a peer. If this replica has `dialled`, the peer has welcomed it, so its refusal is over.
+   */
   async admit(peer: number, claim: Claim, dialled: boolean): Promise<Verdict> {
     if (dialled) for (const refusals of [this.#refusals, this.#others]) refusals.welcomed(peer)
     return this.#member.incarnations.admit(peer, claim, dialled)
   }
 
-  /** See `TransportHandlers.refused`. */
+  /**
+   * Called when a peer refuses this replica. Logs a new reason, and stops the replica if it must not vote any more.
+   *
+   * @param clusterId the id of the peer's cluster; null if it has none
+   */
   refused(peer: number, reason: Refusal, clusterId: string | null, details = ''): void {
     const { identity, logger, bootstrapGuard } = this.#member.options
     // A refusal by a removed replica or one of a later epoch is never fatal: it may not know this epoch's members.
@@ -188,8 +193,8 @@ export class Refusals {
   }
 
   /**
-   * Before the bootstrap a replica has no cluster of its own. If more than f peers of one cluster, and at least two,
-   * know its id with a different directory, it is one of their members that has lost its disk.
+   * Like {@link #byOwn}, before the bootstrap, when a replica has no cluster of its own. If more than f peers of one
+   * cluster, and at least two, know its id with a different directory, it is their member and has lost its disk.
    */
   #bySome(): [number, Refused][] | null {
     for (const [, { clusterId }] of this.#latest) {

@@ -26,8 +26,8 @@ interface IncarnationsParts {
 }
 
 /**
- * The durable record of the members: the incarnation of each member's directory, and its latest start. A member that
- * has lost its votes, or runs on a copy of a directory, is refused (protocol.md §9).
+ * The durable record of the members: the incarnation (the random id) of each member's data directory, and its latest
+ * start. A member that has lost its votes, or runs on a copy of a directory, is refused (protocol.md §9).
  *
  * - A PEER record is durable before the peer is admitted. The PEER records of all members determine the cluster id.
  * - A MET record means that a peer reported the same id, so it has the same records durably. With a MET for every
@@ -54,7 +54,7 @@ export class Incarnations {
   #startedAt = 0
   #clusterId: string | null = null
   #bootstrapped = false
-  /** True once a peer's frame has shown that the bootstrap is complete, and that is being recorded. */
+  /** Whether a peer's frame has shown that the bootstrap is complete, and that is being recorded. */
   #gossip = false
 
   constructor(member: IncarnationsParts) {
@@ -68,7 +68,7 @@ export class Incarnations {
   /** Applies a record from a checkpoint or, after that, from the journal. */
   restore(record: MemberRecord): void {
     if (record.type === RecordType.start) {
-      // The checkpoint already contained this start.
+      // The journal may repeat a start that the checkpoint has already restored.
       if (record.number < this.#start.number) return
       this.#start = { ...this.#start, number: record.number + 1 }
       this.#nonces.push(record.nonce)
@@ -136,7 +136,12 @@ export class Incarnations {
     return this.#peers.filter((peer) => !this.#bootstrapped && !this.#met.has(peer))
   }
 
-  /** See `TransportHandlers.admit`. */
+  /**
+   * Decides whether to admit a peer, given what it claims in its handshake. Resolves once everything that must be
+   * recorded about the peer is durable. `again` means that the handshake must be repeated later.
+   *
+   * @param dialled whether this replica has opened the connection
+   */
   async admit(peer: number, claim: Claim, dialled: boolean): Promise<Verdict> {
     const refusal = this.#refusal(peer, claim)
     if (refusal !== null) return refusal
@@ -150,13 +155,13 @@ export class Incarnations {
   }
 
   /**
-   * Called for each frame from an admitted peer. Only a bootstrapped replica sends frames, and its membership has not
-   * changed since the handshake.
+   * Called for each frame from an admitted peer. Only a bootstrapped replica sends frames, so a frame from a peer that
+   * was met completes the bootstrap here too.
    */
   onFrame(peer: number): void {
     if (this.#bootstrapped || this.#gossip || !this.#met.has(peer)) return
     this.#gossip = true
-    // A failed write stops the replica elsewhere.
+    // If the write fails, the journal stops the replica by itself.
     this.#meet(this.#peers).catch(() => {})
   }
 
@@ -224,9 +229,9 @@ export class Incarnations {
 
   /**
    * Whether the claim comes from an outdated copy. A later start must list the earlier one: the start number alone
-   * proves nothing, because a copy that is restarted repeatedly also counts up. A start is a separate journal value, so
-   * it comes after everything that earlier starts reported as durable. That is not checked within one start, whose
-   * handshakes and heartbeats can be reordered.
+   * proves nothing, because a copy that is restarted repeatedly also counts up. And the record of a later start must
+   * have a higher journal number than any that the earlier starts reported as durable. Journal numbers are not compared
+   * within one start, whose handshakes and heartbeats can be reordered.
    */
   #isOlder(known: PeerRecord, claim: Claim): boolean {
     const { start, journal } = claim
@@ -297,7 +302,9 @@ function isSame(a: Uint8Array | undefined, b: Uint8Array): boolean {
   return a !== undefined && a.length === b.length && a.every((byte, i) => byte === b[i])
 }
 
-/** Whether the claimant's directory went through the earlier start, as far as the claim's history reaches. */
+/**
+ * Whether the claim lists this earlier start of its directory. True if its list of starts does not reach so far back.
+ */
 function mayFollow(earlier: Start, claim: Claim): boolean {
   const at = (claim.start.number - earlier.number - 1) * EARLIER_START_BYTES
   const named = claim.earlier.subarray(at, at + EARLIER_START_BYTES)

@@ -13,9 +13,9 @@ import type { Journal } from '../../storage/journal.ts'
 import type { Identity } from '../../transport/transport.ts'
 
 /**
- * Checks that the data directory can be used. A learner with data on its disk was a member and, without its checkpoint,
- * lacks its votes (protocol.md §9). So does a directory that holds another directory's checkpoint. Throws an
- * `EpaxosError` with code `corrupt` or `foreign_directory`.
+ * Checks that the data directory can be used. A directory that has data but no membership has lost its checkpoint, and
+ * with it the votes of its member (protocol.md §9). A directory with the checkpoint of another one lacks its votes too.
+ * Throws an `EpaxosError` with code `corrupt` or `foreign_directory`.
  */
 export function assertOwnDirectory(
   { members, id, incarnation }: Identity,

@@ -18,7 +18,7 @@ export const RUNTIME = `Node ${NODE_MAJOR} for ${process.platform}-${process.arc
 /**
  * Returns a status warning if the members differ in their {@link RUNTIME}.
  *
- * @param runtimeOf returns that of the member with this id; undefined if it is unknown
+ * @param runtimeOf returns the runtime of the member with this id; undefined if it is unknown
  */
 export function runtimeWarnings(members: Membership | null, runtimeOf: (id: number) => string | undefined): string[] {
   const ids = (members?.members ?? []).map(({ id }) => id).filter((id) => runtimeOf(id) !== undefined)

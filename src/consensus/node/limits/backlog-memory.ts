@@ -5,13 +5,18 @@ import type { WriteLimits } from './write-limits.ts'
 /** The memory of an instance that has not executed, without its batch and its keys. */
 const OPEN_INSTANCE_BYTES = 512
 
-/** With a member down, the epoch rolls over from this fraction of the memory, so that no client has to wait. */
+/**
+ * With a member down, the epoch rolls over once the backlog takes this fraction of its share of the memory, so that no
+ * client has to wait.
+ */
 const ROLLOVER = 3 / 4
 
-/** Members that keep up let the backlog be truncated within a few heartbeats. */
+/**
+ * Writes are throttled only after an excess of this many ms. If all members keep up, the backlog is truncated sooner.
+ */
 const TRUNCATION_MS = 400
 
-/** While no rollover is possible, the memory is exceeded by this fraction in a minute, and then ever more slowly. */
+/** While no rollover is possible, the backlog may exceed its share by this fraction in a minute, then more slowly. */
 const STEP = 1 / 8
 
 const CHECK_MS = 5
@@ -22,9 +27,10 @@ interface BacklogMemoryParts extends MemberParts {
 }
 
 /**
- * Keeps the part of the backlog that is in memory within its share (protocol.md §11). Above it, no batch of clients is
- * proposed until instances are truncated. If that takes long, a member is down or lags, and the epoch rolls over. While
- * a state transfer postpones the rollover, writes are throttled.
+ * The backlog is what a replica retains until all members have executed it. This part keeps the memory of the backlog
+ * within its share (protocol.md §11). Above the share, no batch of clients is proposed until instances are truncated.
+ * If that takes long, a member is down or lags, and the epoch rolls over, which discards the backlog. While a state
+ * transfer postpones the rollover, writes are throttled.
  */
 export class BacklogMemory implements TurnPart {
   /** The memory of the backlog at the member that needs the most for it, as of the last check. */
@@ -77,7 +83,8 @@ export class BacklogMemory implements TurnPart {
     if (backlogLimitBytes === 0) return
     this.#throttle.turned(nowMs)
     if (!this.#isThrottled) this.#freeMs = nowMs
-    // The groups that were queued before would use up at once what the throttle allows in a long time.
+    // When throttling begins, nothing is allowed until the queued groups have timed out. They would otherwise use up at
+    // once what the throttle allows in a long time.
     const queueTimeoutMs = requestTimeoutMs / 2
     const maxBytes = this.#isThrottled && nowMs - this.#freeMs <= queueTimeoutMs ? 0 : this.#maxWriteBytes
     limits.maxWriteBytes.memory = maxBytes

@@ -6,11 +6,14 @@ import type { MemberParts, PartOptions } from '../base/turn-part.ts'
 import type { MemoryLimit } from './memory-limit.ts'
 import type { WriteLimits } from './write-limits.ts'
 
-/** The fractions of a share from which a backlog throttles large writes, and from which it waits for no transfer. */
+/**
+ * The backlog is the part of the journal that is kept for lagging members. From the fraction `THROTTLED` of the
+ * journal's share of the disk, it throttles large writes. From `OVERDUE`, it is discarded even during a state transfer.
+ */
 const THROTTLED = 3 / 4
 const OVERDUE = 7 / 8
 
-/** While throttled, each member accepts large writes for this fraction of the share per second. */
+/** While throttled, each member accepts large writes for this fraction of the journal's share per second. */
 const THROTTLED_RATE = 1 / 256
 
 /** A member is late if it has not executed what this replica had executed this long ago. */
@@ -34,17 +37,22 @@ export interface JournalShareParts extends MemberParts {
  * checkpoint without which it cannot be trimmed. Each member journals the writes of all, so this replica compares its
  * own journal with the shares of the others.
  *
- * While a majority is healthy, only the shares of its members throttle or stop writes. The other members are protected
- * by a rollover, after which they journal nothing until they have fetched a checkpoint.
+ * While a majority is healthy, only the shares of its members throttle or stop writes. A healthy member is up, not
+ * late, and has a disk that is large enough for the data. The other members are protected by a rollover to a new epoch,
+ * after which they journal nothing until they have fetched a checkpoint.
  *
- * An undersized member may have no space for a checkpoint, and then cannot trim its journal when the others do. While
- * no majority is up without it, its share is therefore not raised, and its refusal of writes applies to all members.
+ * A member whose disk is too small for the data is undersized. It may have no space for a checkpoint, and then cannot
+ * trim its journal when the others do. While no majority is up without it, its share is therefore not raised, and its
+ * refusal of writes applies to all members.
  *
- * A member that is only late counts as up here. Heartbeats do not tell a drain from a full disk, so the drain of such a
- * needed member stops writes before the member itself stops.
+ * For that rule, a late member counts as up. A heartbeat does not say why a member refuses writes. So if such a needed
+ * member only drains its clients before a shutdown, that stops all writes too.
  */
 export class JournalShare {
-  /** The rows of the late members. Few instances may be many bytes, so their number does not show that. */
+  /**
+   * The rows of the members that are late by {@link LATE_MS}. Time decides that, because a lag of few instances can
+   * still be many bytes.
+   */
   late: readonly number[] = []
   isThrottled = false
   readonly #member: JournalShareParts
@@ -69,7 +77,10 @@ export class JournalShare {
     return this.#bytesOf(this.#member.options.shares.journalMib, checkpointBytes)
   }
 
-  /** Called after each trim, so that the share of a member counts again only when its backlog is gone. */
+  /**
+   * Updates {@link late}. It is called after each trim of the journal, so that a member that has caught up limits
+   * writes again only when the journal that was kept for it is gone.
+   */
   findLate(nowMs: number): void {
     const { executed, ms } = this.#sample
     if (nowMs < ms + LATE_MS) return
@@ -132,14 +143,17 @@ export class JournalShare {
       const refuses = row !== core.id && core.refuses(row) === Refuses.writes
       return memoryLimit.undersized.includes(member.id) ? { refuses, mib: shares.journalMibOf(member.id) } : []
     })
-    // The quorum prefers those that accept writes, and then the largest.
+    // Count on the members that accept writes first, and among them on those with the largest shares.
     small.sort((one, other) => Number(one.refuses) - Number(other.refuses) || other.mib - one.mib)
     const needed = small.slice(0, Math.max(core.quorums.slow - (up.length - small.length), 0))
     this.#neededBytes = Math.min(...needed.map(({ mib }) => mib)) * 2 ** 20
     limits.isNeededPeerFull = needed.some(({ refuses }) => refuses)
   }
 
-  /** A state that exceeds its own share of the disk raises that of the journal, unless that endangers the quorum. */
+  /**
+   * Converts a share of the journal to bytes. A large state raises the share to 1.5 times its checkpoint, but not above
+   * the share of an undersized member that the quorum needs.
+   */
   #bytesOf(shareMib: number, checkpointBytes: number): number {
     return Math.min(Math.max(shareMib * 2 ** 20, 1.5 * checkpointBytes), this.#neededBytes)
   }

@@ -16,22 +16,25 @@ export const MEMORY_FULL = 'the memory limit is reached: writes that add data ar
 const ABOVE_DISK = 'the configured memory limit exceeds an eighth of the disk, so checkpoints may not fit'
 
 /**
- * The cluster is reported as full when less than the first fraction of the limit is free, because the last write rarely
- * fits exactly. It stays so until the second fraction is free.
+ * The cluster is reported as full when less than the fraction `FULL` of the limit is free, because the last write
+ * rarely fits exactly. It stays so until the fraction `RECOVERED` is free.
  */
 const FULL = 1 / 100
 const RECOVERED = 1 / 20
 
-/** An undersized disk that the quorum needs holds this multiple of its limit: a fifth of its volume. */
+/**
+ * A member's disk is undersized if the data exceed the limit that follows from its size. While the quorum needs that
+ * member, the data may grow to this multiple of its limit, which is a fifth of its volume.
+ */
 const STRETCH = 8 / 5
 
 /** A member that has sent no heartbeat for this long is down. A change of epoch takes less. */
 const SILENCE_MS = 3000
 
 export interface MemoryLimitOptions {
-  /** See `ReplicaOptions.memoryLimitBytes`; null for the default. */
+  /** The limit on the size of the state that the operator has configured; null for the default. */
   readonly memoryLimitBytes: number | null
-  /** The most that fits into the memory. The disk may lower it. */
+  /** The default limit: the largest state that fits into the memory. A small disk lowers it. */
   readonly defaultMemoryLimitBytes: number
   readonly space?: { readonly totalBytes?: number }
 }
@@ -41,13 +44,16 @@ export interface MemoryLimitOptions {
  * send theirs in every heartbeat. A member that is down counts with its last limit, because it has to load the state
  * when it returns. That limit is forgotten when the member is removed, or when this replica restarts.
  *
- * The exception is a disk whose limit the data exceed by more than the reserve, while a majority has room. Refusing
- * writes would not make the data fit there. But it must not fill up while no majority is up without it.
+ * Some writes may exceed the limit by a fraction of it, the reserve. A disk whose limit the data exceed by more than
+ * that is undersized. Its limit is ignored while a majority has room, because refusing writes would not make the data
+ * fit there. But the disk must not fill up while no majority is up without its member.
  */
 export class MemoryLimit implements TurnPart {
-  /** The limits that this replica announces. */
+  /**
+   * The limits that this replica sends in its heartbeats, in bytes. `diskLimit` is 0 unless its disk sets its limit.
+   */
   readonly own = { memoryLimit: 0, diskLimit: 0 }
-  /** The ids of the members whose disks do not count, and whether this replica is one of them. */
+  /** The ids of the members whose disks are undersized, and whether this replica is one of them. */
   undersized: readonly number[] = []
   isUndersized = false
   /** The member whose limit applies, and whether its disk sets that limit. */
@@ -70,7 +76,7 @@ export class MemoryLimit implements TurnPart {
   readonly #heardMs = new Map<number, number>()
   #id = -1
   #quorums = { replicas: 1, slow: 1 }
-  /** Up to this size of the data, every disk counts. */
+  /** Up to this size of the data, no disk is undersized. */
   #fitsAllBytes = 0
   #bytes = 0
   #wasFull = false
@@ -99,7 +105,7 @@ export class MemoryLimit implements TurnPart {
     return liveBytes === undefined ? Number.POSITIVE_INFINITY : this.#bytes - liveBytes
   }
 
-  /** See `Requests.setMemoryLimit`. */
+  /** Overrides the limit of this replica until it restarts. Null restores the configured or the default limit. */
   setOwn(bytes: number | null): void {
     this.#overrideBytes = bytes
     this.#deriveOwn()
@@ -151,7 +157,10 @@ export class MemoryLimit implements TurnPart {
     this.#update()
   }
 
-  /** Follows the sizes of the volume and the data. Logs when the cluster becomes full, and when it has room again. */
+  /**
+   * Updates the limits if the volume or the data have changed their size. Logs when the cluster becomes full, and when
+   * it has room again.
+   */
   poll(nowMs: number): void {
     this.#nowMs = nowMs
     if (this.#options.space?.totalBytes !== this.#diskBytes) this.#deriveOwn()
@@ -214,11 +223,14 @@ export class MemoryLimit implements TurnPart {
 /** The growth that one attempt to execute a group may cause. */
 export interface Grant {
   readonly bytes: number
-  /** The most that any attempt would get now. A write that needs more fails with `memory_full`, and is not resent. */
+  /**
+   * The most growth that any attempt would get now, in bytes. A write that needs more fails with `memory_full`, and is
+   * not resent.
+   */
   readonly room: number
   /**
-   * A write that takes an element from a queue may get more than `room`, in an attempt of its own, so that the commands
-   * behind it cannot spend its grant.
+   * Set if a move may get more than `room`. A move is a write that takes an element from a queue. It then runs in an
+   * attempt of its own, so that the commands behind it cannot spend its grant.
    */
   readonly hasMoveRoom?: true
 }
@@ -226,13 +238,14 @@ export interface Grant {
 /** Decides how much the groups that this replica accepts may grow the state. */
 export interface GrowthGrants {
   /**
-   * Reserves growth for an attempt to execute a group that writes. Returns null if the attempt should wait until
-   * another one has ended. A first attempt does not wait: it gets no growth, and is resent if it needs some.
+   * Reserves growth for an attempt to execute a group that writes. An attempt halts at the write that exceeds its
+   * grant, and the rest of its group is resent. Returns null if the attempt should wait until another one has ended. A
+   * first attempt does not wait: it gets no growth, and is resent if it needs some.
    *
    * @param wanted the bytes with which the attempt will probably not halt
    * @param needed the bytes without which it will halt at once; 0 if that is unknown
    * @param likely the extra bytes that earlier groups of the client have needed
-   * @param isMove the attempt has one write, which has halted with `Halt.isMove`
+   * @param isMove the attempt has one write, which takes an element from a queue and has halted for lack of room
    */
   grant(wanted: number, needed: number, requester: Requester, likely?: number, isMove?: boolean): Grant | null
   /**
@@ -244,50 +257,56 @@ export interface GrowthGrants {
 }
 
 /**
- * A client may owe this fraction of the reserve that is left. So any number of clients leave some for the next one. It
- * is less than one over the maximum number of members, all of which lend at the same time.
+ * A client with credit may write into the reserve above the limit, and then owes those bytes. It may owe this fraction
+ * of what is left of the reserve, so any number of clients leave some for the next one. The fraction is less than one
+ * over the maximum number of members, all of which lend at the same time.
  *
  * The idea is that of the dynamic thresholds in shared-memory switches (Choudhury and Hahne, 1998).
  */
 const CREDIT = 1 / 16
 
 /**
- * Other writes than moves have only these first fractions of the reserve, and the rest belongs to the workers. A client
- * may owe a large part of what is left of the first, or a small part of what is left of the second. So hundreds of
- * producers leave enough for a worker to register.
+ * Only moves, by which the workers of a queue take their jobs, may use the whole reserve. For other writes, a client
+ * may owe the larger of two amounts:
+ *
+ * - `LARGE_CREDIT` of what is left of the first `LARGE_LOANS` of the reserve;
+ * - `SMALL_CREDIT` of what is left of the first `SMALL_LOANS` of the reserve.
+ *
+ * So hundreds of producers leave enough for a worker to register.
  */
 const LARGE_LOANS = 1 / 2
 const LARGE_CREDIT = 1 / 8
 const SMALL_LOANS = 3 / 4
 const SMALL_CREDIT = 1 / 256
 
-/** A move gets this multiple of what it has needed, because it may find another element. */
+/** A move gets this multiple of what it has needed, because its next attempt may find a larger element. */
 const MOVE_FACTOR = 2
 
 export const UNLIMITED_GRANT: Grant = { bytes: Number.POSITIVE_INFINITY, room: Number.POSITIVE_INFINITY }
 
 /**
  * Far below the limit, an attempt gets extra growth, so that a small command with a large effect does not halt. It gets
- * this fraction of what is left of half the member's share, up to a cap. So any number of groups leave the other half.
+ * this fraction of what is left of half this member's share of the free room, up to `MAX_EXTRA_BYTES`. So any number of
+ * groups leave the other half.
  */
 const EXTRA = 1 / 64
 const MAX_EXTRA_BYTES = 4 << 20
 
-/** The fraction for a client whose groups have needed more than that. */
+/** The fraction instead of {@link EXTRA} for a client whose earlier groups have needed more extra growth. */
 const LIKELY_EXTRA = 1 / 8
 
 /**
  * Enforces the memory limit at admission. The growth that an attempt may cause is reserved until it has executed. Each
  * of n members reserves at most 1/n of the free room, so together they stay below the limit without asking each other.
  * The exception is one write that needs more than that share and still fits: it runs while nothing else is reserved.
- * An expensive write may also take the free room without a reservation (`GroupAccount.forWrite`).
+ * Execution also lets an expensive write exceed its grant, up to the free room, so that it need not run twice.
  */
 export class Reservations implements GrowthGrants {
   /** The sum of the open grants. */
   reservedBytes = 0
   readonly #limit: Pick<MemoryLimit, 'bytes' | 'freeBytes'>
   readonly #members: number
-  /** The open grants that may draw on a credit, and their sum for each credit, so that none is lent twice. */
+  /** The open grants of clients with credit, and their sum for each client, so that no credit is lent twice. */
   readonly #loans = new Set<Grant>()
   readonly #lentBytes = new WeakMap<object, number>()
   /**
@@ -295,7 +314,7 @@ export class Reservations implements GrowthGrants {
    * worker may pop a job through one connection, and record it through another.
    */
   #freedBytes = 0
-  /** A write waits for room. Until the earlier attempts have ended, nothing is reserved, or it could wait forever. */
+  /** Whether a write waits for room. Nothing more is reserved until the open grants end, or it could wait forever. */
   #isAwaited = false
 
   constructor(limit: Pick<MemoryLimit, 'bytes' | 'freeBytes'>, members: number) {
@@ -341,7 +360,7 @@ export class Reservations implements GrowthGrants {
     this.#freedBytes = Math.min(Math.max(this.#freedBytes - growth, 0), CREDIT * RESERVE * this.#limit.bytes)
     if (typeof credit !== 'object') return
     if (this.#loans.delete(grant)) this.#lentBytes.set(credit, (this.#lentBytes.get(credit) ?? 0) - grant.bytes)
-    // Only what is above the limit is owed.
+    // A client owes at most the bytes by which the state exceeds the limit.
     credit.owedBytes = Math.max(Math.min(credit.owedBytes + growth, -this.#limit.freeBytes), 0)
   }
 

@@ -22,8 +22,8 @@ const GRACE_MS = 5000
 const STEP_MS = 60_000
 
 /**
- * A write is accepted if `SHARE` writes of its size fit in the allowed backlog plus 1/`PART` of the limit. So small
- * writes pass while large ones wait, and no client waits for long.
+ * A write is accepted if `SHARE` writes of its size fit into the room that is left, plus 1/`PART` of the limit. So
+ * small writes pass while large ones wait, and no client waits for long.
  */
 const SHARE = 16
 const PART = 8
@@ -32,8 +32,9 @@ const PART = 8
 const CHECK_MS = 5
 
 /**
- * Throttles writes while the backlog is far above its limit and no epoch rollover happens, because a member is
- * receiving a checkpoint (`rollover.ts`). The backlog grows ever more slowly, but writes never stop completely.
+ * Throttles writes while the backlog is far above its limit and no epoch rollover happens, which would discard the
+ * backlog but abort the transfer of a checkpoint to a member. The backlog grows ever more slowly, but writes never stop
+ * completely.
  */
 export class Throttle implements TurnPart {
   readonly #options: ThrottleOptions

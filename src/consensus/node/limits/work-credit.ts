@@ -2,18 +2,23 @@ import type { Clock } from '../../base/clock.ts'
 import type { Overrun } from '../../execution/allowance.ts'
 import type { Logger } from '../base/logger.ts'
 
-/** The time in which a replica earns the full credit, and for which a long pause closes it. */
+/** The time in which a replica earns the full credit, and the default time for which `close` denies it. */
 const REFILL_MS = 5 * 60_000
 
-/** A write that fails on credit may be endless, and is likely to be sent again. It closes the credit for this long. */
+/**
+ * A write that fails even with the credit may be an endless loop, and its client is likely to send it again. So no
+ * credit is granted for this long afterwards.
+ */
 const FAILURE_MS = 25 * 60_000
 
 const LOG_INTERVAL_MS = 10_000
 
 /**
- * Decides whether this replica lets a write exceed the work limit, so that the script which clears a queue's backlog
- * can pass, and long pauses stay rare. Every replica pays for each such write, wherever it was granted. The credit
- * outlives epochs, and is not replicated: execution depends only on `GroupAllowance.hasWorkCredit`.
+ * Decides whether this replica lets a write exceed the limit on the work of one command. This credit lets a rare long
+ * script pass, such as one that clears the backlog of a queue, while long pauses stay rare. Every replica deducts each
+ * such write from its own credit, whichever replica has granted it.
+ *
+ * The credit outlives epochs, and is not replicated: the decision travels with the write, so all execute it alike.
  */
 export class WorkCredit {
   readonly #clock: Pick<Clock, 'now'>
@@ -35,7 +40,10 @@ export class WorkCredit {
     return Math.max(Math.max(this.#positiveFromMs, this.#closedUntilMs) - this.#clock.now(), 0)
   }
 
-  /** Pays for a write that has executed here, and logs it. The debt is never more than one full credit. */
+  /**
+   * Deducts the share of the credit that an executed write has used, and logs the write. The debt is never more than
+   * one full credit.
+   */
   record({ work, creditShare, exceeded }: Overrun, describe: () => string): void {
     const nowMs = this.#clock.now()
     const positiveFromMs = Math.max(this.#positiveFromMs, nowMs - REFILL_MS) + creditShare * REFILL_MS

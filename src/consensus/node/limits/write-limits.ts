@@ -11,13 +11,14 @@ export const JOURNAL_FULL = 'the journal fills its share of the disk: writes wai
 
 const NEEDED_PEER_FULL = 'the quorum needs a member that refuses writes, and whose disk is too small for the data'
 
-/** Groups up to this size need no {@link WriteLimits.journalCreditBytes}. */
+/** Groups up to this size are accepted even when {@link WriteLimits.journalCreditBytes} is used up. */
 const SMALL_BYTES = 4 << 10
 
 /**
  * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
  * disk, in the backlog for a lagging member, or in the session registry. The components that monitor these resources
- * set the fields. Read-only groups need no space, except for their numbers in the stream of a session.
+ * set the fields. Read-only groups need no space, unless a session orders them: the registry then records their request
+ * numbers.
  *
  * A write is refused because:
  * - the disk is nearly full (`member/space.ts`);
@@ -25,8 +26,7 @@ const SMALL_BYTES = 4 << 10
  * - the backlog is far above its limit (`throttle.ts`), or above its memory (`backlog-memory.ts`);
  * - the session registry is full (`clients/session-sweeper.ts`).
  *
- * Two limits apply when a group executes instead, through the allowance that it carries: the memory of the data
- * (`memory-limit.ts`) and its work (`work-credit.ts`).
+ * The limits on the size of the state and on the work of a command are not checked here, but when a group executes.
  */
 export class WriteLimits {
   /** While the disk is nearly full, only read-only groups are accepted. */
@@ -34,18 +34,24 @@ export class WriteLimits {
   /** While the journal exceeds its share of the smallest disk among the healthy members, writes must wait. */
   isJournalFull = false
   /**
-   * Writes must also wait while an undersized peer that the quorum needs refuses them. Heartbeats do not report this as
-   * a refusal, or two such members would keep each other refusing.
+   * Writes must also wait while the quorum needs a peer that refuses writes, and whose disk is too small for the data.
+   * This replica does not announce that as its own refusal, or two such members would keep each other refusing.
    */
   isNeededPeerFull = false
-  /** Finite while a backlog nearly fills that share. A group of any size is accepted while some is left. */
+  /**
+   * The bytes of large groups that may still be accepted. It is finite only while the journal that is kept for lagging
+   * members nearly fills its share of the disk. A group of any size is accepted while it is positive.
+   */
   journalCreditBytes = Number.POSITIVE_INFINITY
   /**
    * While the backlog is far above its limit, or above its memory, groups larger than this many bytes are accepted only
    * if they are read-only.
    */
   readonly maxWriteBytes = { backlog: Number.POSITIVE_INFINITY, memory: Number.POSITIVE_INFINITY }
-  /** While the sessions of a kind exceed their capacity, their writes are refused. */
+  /**
+   * While the sessions of a kind exceed their capacity, their writes are refused. The kinds are sessions whose name a
+   * replica has assigned (`opened`), and those whose name a client has `chosen`.
+   */
   readonly areFull = { opened: false, chosen: false }
   /** While there are too many session names of a kind, groups that would add one are refused. */
   readonly areCrowded = { opened: false, chosen: false }
@@ -61,7 +67,7 @@ export class WriteLimits {
   /**
    * Throws an `EpaxosError` if the group, which has this size, is refused.
    *
-   * @param isDue whether the group contains expiries instead of client commands
+   * @param isDue whether the group only expires keys, and comes from no client
    * @param isInSessionStream whether its reads are recorded in its session
    */
   check(group: PreparedGroup, bytes: number, isDue = false, isInSessionStream = false): void {
@@ -85,7 +91,7 @@ export class WriteLimits {
       throw new EpaxosError(ErrorCode.busy, message)
     }
     this.#checkSessions(group)
-    // Many small groups between two checks of the memory count like a large one.
+    // This limit is set only every few ms. Deducting each group makes many small ones count like a large one.
     this.maxWriteBytes.memory -= bytes
     if (bytes > SMALL_BYTES) this.journalCreditBytes -= bytes
   }

@@ -17,9 +17,9 @@ interface BacklogParts {
 
 /** What a replica retains because some member has not executed it, and for which members (protocol.md §10). */
 export interface Backlog {
-  /** See {@link backlogBytes}. */
+  /** Its approximate size, in memory and in the journal. */
   readonly bytes: number
-  /** See `BacklogMemory.needsRollover` and {@link Checkpointer.needsRollover}. */
+  /** Whether it takes so much memory or disk that a rollover to a new epoch should discard it. */
   readonly needsRollover?: boolean
   /** Whether it fills so much of the journal's share of the disk that writes are throttled. */
   readonly fillsJournal?: boolean
@@ -27,16 +27,16 @@ export interface Backlog {
   readonly lags: readonly LagById[]
 }
 
-/** A {@link Lag} with the id of its member, which outlasts the epoch, instead of the row. */
+/** How far a member lags. It is named by its id, which unlike its row stays the same in the next epoch. */
 export interface LagById extends Omit<Lag, 'peer'> {
   readonly id: number
-  /** See `JournalShare.late`. */
+  /** Whether the member has yet to execute what this replica had executed a second ago. */
   readonly isLate?: boolean
 }
 
 /**
- * The approximate size of everything that is committed and not truncated: the index, outcomes and batches in memory,
- * and the part of the journal that is retained only for its batches.
+ * The approximate size of everything that is committed and not truncated: the conflict index, outcomes and batches in
+ * memory, and the part of the journal that is retained only for its batches.
  */
 export function backlogBytes({ options, core, checkpointer }: BacklogParts): number {
   return options.engine.bytes + core.backlog.bytes + (checkpointer?.owedBytes ?? 0)

@@ -1,7 +1,10 @@
 import type { MemberParts } from '../base/turn-part.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
 
-/** A connection is accepted in one iteration of the event loop, its input is read in the next, and then its end. */
+/**
+ * The iterations of the event loop that must pass without a new connection. A connection is accepted in one iteration,
+ * its input is read in the next, and its end in the third.
+ */
 const QUIET_ITERATIONS = 3
 
 /** The longest wait for a stream of new connections to end, in request timeouts. */
@@ -12,8 +15,8 @@ interface DeparturesParts extends MemberParts {
 }
 
 /**
- * Holds proposals back after a gap of the event loop, until the ports have read which clients have closed their
- * connections meanwhile. Those clients may have written elsewhere since (architecture.md, Outages).
+ * Holds proposals back after a gap, in which the event loop stood still, until the ports have read which clients have
+ * closed their connections meanwhile. Those clients may have written elsewhere since (architecture.md, Outages).
  */
 export class Departures {
   readonly #member: DeparturesParts
@@ -39,13 +42,19 @@ export class Departures {
     return true
   }
 
-  /** Called after a gap that work explains. A series of those must not keep writes from ever leaving. */
+  /**
+   * Called after a gap in which the process was busy. Proposals get a turn between two such waits, so that a series of
+   * long commands cannot hold them back for ever.
+   */
   afterWork(): void {
     this.#endedMs = this.#member.options.clock.now()
     if (this.#waits === 0 && !this.#owesTurn) this.afterPause()
   }
 
-  /** Called after any other gap. Waits until the accept backlogs are empty, and their input is read. */
+  /**
+   * Called after a gap in which the process was paused. Waits until the accept backlogs are empty, and their input is
+   * read.
+   */
   afterPause(): void {
     const { proposals } = this.#member
     const { clock, requestTimeoutMs } = this.#member.options
@@ -60,7 +69,7 @@ export class Departures {
       this.#member.arm()
     }
     this.#waits++
-    // If the caller runs in an I/O callback, no poll precedes the first action.
+    // Skip one iteration: if the caller runs in an I/O callback, the first `soon` runs before the next poll for I/O.
     clock.soon(() => wait(QUIET_ITERATIONS, clock.accepted?.()))
   }
 }

@@ -27,7 +27,7 @@ export class DropCounter {
     this.#logger = logger
   }
 
-  /** The number of drops before the core. */
+  /** The number of messages and links that were dropped before they reached the consensus core. */
   get count(): number {
     return Object.values(this.#drops).reduce((sum, count) => sum + count, 0)
   }
@@ -42,7 +42,7 @@ export class DropCounter {
     this.#log(what, this.count)
   }
 
-  /** @param dropped the total number of messages that the core has dropped */
+  /** Logs if the core has dropped further invalid messages. `dropped` is its total so far. */
   outOfRange(dropped: number): void {
     if (dropped > this.#loggedOutOfRange) this.#log('a field of a message is out of range', dropped)
     this.#loggedOutOfRange = dropped

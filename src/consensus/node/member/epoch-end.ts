@@ -30,7 +30,7 @@ export interface InFlight {
   readonly proposals: readonly UnexecutedGroup[]
   readonly reads: readonly CarriedReads[]
   readonly watches: readonly WatchRequest[]
-  /** See `Expiries.lastKnown`. */
+  /** The agreed time as it was last known, so that a carried request does not find a key that had already expired. */
   readonly time: KnownTime | null
 }
 
@@ -76,7 +76,10 @@ export class EpochEnd {
     this.#member = member
   }
 
-  /** Proposes a membership change; see `EpochRunner.change`. */
+  /**
+   * Proposes a membership change, and resolves when it has executed here. Rejects with {@link superseded} if it was
+   * certainly not applied, and otherwise with a `CommandError` whose outcome is `unknown`.
+   */
   propose(next: Membership): Promise<void> {
     // The next epoch has not started here yet, so the proposal would never get a response.
     if (this.#stopped) return Promise.reject(superseded())
@@ -116,14 +119,17 @@ export class EpochEnd {
   beginIfDue(): void {
     const { options, core, executor } = this.#member
     const { next } = options.epochs
-    // The next epoch would start with a checkpoint of the disputed state, and with sums that no longer differ.
+    // A majority has another state. The next epoch would start from this one's, and the difference would be hidden.
     if (core.isOutvoted) return
     if (next === null || !executor.betweenComponents) return
     if (rowOf(next, options.identity.id) < 0) this.#endNotices()
     if (!this.#begun) this.#begin(next)
   }
 
-  /** Announces the last notice of a removed member, so that its peers need not report a loss. Nothing waits for it. */
+  /**
+   * Tells the peers that this removed member broadcasts no more notices, so that they need not suspect that one was
+   * lost. The end of the epoch does not wait for that message.
+   */
   #endNotices(): void {
     const { options, proposals } = this.#member
     // The response to an executed command may still cause a notice.
@@ -157,10 +163,10 @@ export class EpochEnd {
   }
 
   /**
-   * Writes the closing checkpoint: the state after the component of the change, which is the initial state of the next
-   * epoch. Retries until it is complete and synced; rejects after {@link stop}, or if it is in doubt. The replica keeps
-   * voting until it is nearly complete. The whole journal then belongs to the closed epoch, so the checkpoint is
-   * ordered after it.
+   * Writes the closing checkpoint: the state after the change and the commands in a dependency cycle with it, which is
+   * the initial state of the next epoch. Retries until it is complete and synced; rejects after {@link stop}, or if it
+   * is unknown whether the checkpoint has reached the disk. The replica keeps voting until it is nearly complete. The
+   * whole journal then belongs to the closed epoch, so the checkpoint is ordered after it.
    *
    * Clients wait during this. The state itself is therefore omitted if the last checkpoint and the journal contain it;
    * the first checkpoint that is taken in the next epoch includes it.
@@ -185,7 +191,8 @@ export class EpochEnd {
           throwIfAborted: () => this.#assertRunning(),
         })
       } catch (error) {
-        // A checkpoint in doubt may have ended the epoch, so neither a record nor a second attempt may follow it.
+        // A checkpoint that may be on disk may have ended the epoch, so neither a record nor a second attempt may
+        // follow it.
         if (this.#stopped || !(error instanceof EpaxosError) || error instanceof CheckpointInDoubt) throw error
         this.#member.freeze(false)
         logger.error({ error: error.message }, 'failed to write the checkpoint for a membership change; retrying')
@@ -237,7 +244,8 @@ export class EpochEnd {
   makeWay(): boolean {
     const { state, options, core, catchUp, executor } = this.#member
     if (!state.isRunning || !options.epochs.isOpen) return false
-    // It is about to stop, and the operator must learn of that: the majority may be the side that is wrong.
+    // A member whose state differs from that of a majority is about to stop. Replacing its state would hide that from
+    // the operator, although the majority may be the side that is wrong.
     if (core.isOutvoted) return false
     catchUp?.overtake()
     return !executor.paused

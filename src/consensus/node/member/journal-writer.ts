@@ -44,7 +44,10 @@ export class JournalWriter {
       throw new EpaxosError(ErrorCode.storage, `unexpected journal entry number: expected ${number}, got ${appended}`)
   }
 
-  /** Writes records about members; resolves with the number of their value when it is durable. */
+  /**
+   * Writes records about the starts and the data directories of members; resolves with the number of their value when
+   * it is durable.
+   */
   write(records: readonly MemberRecord[]): Promise<number> {
     if (this.#closed) return Promise.reject(CLOSED)
     const { core } = this.#member

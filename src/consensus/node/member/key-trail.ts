@@ -10,8 +10,8 @@ const FIRST_WORDS = 1 << 13
 const MAX_FOOTPRINT_WORDS = WORDS / 64 - 1
 
 /**
- * The footprints of recent instances, stored consecutively in a ring buffer. Adding one costs a copy; a key lookup
- * scans them.
+ * The footprints (the hashes of the keys) of recent instances, stored consecutively in a ring buffer. Adding one costs
+ * a copy; a key lookup scans them.
  */
 export class KeyTrail {
   #words = new Uint32Array(FIRST_WORDS)

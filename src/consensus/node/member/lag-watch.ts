@@ -3,7 +3,10 @@ import { Refuses } from '../../../core/protocol/messages.ts'
 import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { NoticeExchange } from '../notices/notice-exchange.ts'
 
-/** A ready member that is this far behind gives up its clients. Any other must be within {@link CAUGHT_UP_MS}. */
+/**
+ * A ready member that is this far behind a majority gives up its clients. One that is not ready stays so until it is
+ * within {@link CAUGHT_UP_MS}.
+ */
 const LAG_MS = 2000
 const CAUGHT_UP_MS = 500
 
@@ -13,18 +16,24 @@ const CAUGHT_UP_MS = 500
  */
 const OVERLAP_MS = 100
 
-/** After giving up its clients, a member must keep up for this long. The time doubles with each relapse. */
+/**
+ * The probation: after giving up its clients, a member must keep up for this long before it is ready again. The time
+ * doubles with each relapse.
+ */
 const FIRST_PROBATION_MS = 5000
 const MAX_PROBATION_MS = 80_000
 
 /** A member that has not been behind for this long has no probation. */
 const RELAPSE_MS = 300_000
 
-/** The notice by which a member asks its peers to yield, and how long one is valid. */
+/** The notice by which a member asks its peers to yield, that is, to execute more slowly; and how long it is valid. */
 export const CATCHING_UP: Uint8Array = Uint8Array.of(0x43)
 export const YIELD_MS = 1000
 
-/** A member asks for at most this much time, and regains a share of the time in which it is ready. */
+/**
+ * A member may ask its peers to yield for at most `MAX_CREDIT_MS` in total. While it does not lag, it regains that
+ * credit at the rate `CREDIT_SHARE`.
+ */
 const MAX_CREDIT_MS = 60_000
 const CREDIT_SHARE = 0.1
 
@@ -35,7 +44,7 @@ interface Goal {
   hasGap: boolean
 }
 
-/** What a process remembers across epochs, in ms. */
+/** What a replica remembers of its lags across epochs. All fields are in ms. */
 export class LagHistory {
   probationMs = 0
   /** When the member was last behind. */
@@ -60,8 +69,9 @@ interface LagWatchParts extends MemberParts {
  * Lag never adds to another failure: without a ready majority of other members, it ends at once, and so does the
  * probation. So with one of three down, or two of three slow, a slow member may stay ready while its requests time out.
  *
- * Following costs almost as much as coordinating, so under full load a lag would hardly shrink, and the transfer of a
- * checkpoint would leave a new one. A member that catches up therefore asks its peers to yield.
+ * Executing the commands of others costs almost as much as serving clients, so under full load a lag would hardly
+ * shrink, and the transfer of a checkpoint would leave a new one. A member that catches up therefore asks its peers to
+ * yield.
  */
 export class LagWatch implements TurnPart {
   isLagging = false
@@ -83,7 +93,8 @@ export class LagWatch implements TurnPart {
   poll(nowMs: number): void {
     const { history } = this
     const passedMs = Math.min(nowMs - this.#polledMs, YIELD_MS)
-    // One gap of the event loop is left to the threshold for pauses. A series of them is lag.
+    // The first standstill of the event loop in a measurement does not count, because pauses are detected separately. A
+    // series of them is lag.
     if (nowMs - this.#polledMs > CAUGHT_UP_MS) {
       for (const goal of this.#goals.filter(({ hasGap }) => !hasGap)) {
         goal.sinceMs += nowMs - this.#polledMs

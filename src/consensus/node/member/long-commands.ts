@@ -1,14 +1,17 @@
 import type { MemberParts } from '../base/turn-part.ts'
 
-/** Work may take this many times its metered or its CPU time. Beyond that, the process was paused during the work. */
+/**
+ * Work may take this many times as long as the state machine has estimated, or as its CPU time. Beyond that, the
+ * process was paused during the work.
+ */
 const MAX_SLOWDOWN = 10
 
 const WORK_PER_MS = 1e6
 
-/** CPU time explains a gap between two turns only up to this many ms. */
+/** At most this many ms of CPU time count towards explaining a gap between two turns. */
 const MAX_CPU_MS = 2000
 
-/** The CPU time is examined after a gap of this many ms. An idle replica has shorter gaps. */
+/** The CPU time is examined after a gap of this many ms between two turns. An idle replica has shorter gaps. */
 const LONG_GAP_MS = 500
 
 /** Reading the CPU time is a system call, so it is sampled at most once in this many ms. */
@@ -17,7 +20,10 @@ const SAMPLE_MS = 50
 /** While requests are waiting, each peer sends a heartbeat more often than this, unless it is executing a command. */
 const SILENT_MS = 150
 
-/** The longest wait for peers after a command. By then, the links to a silent peer have been closed. */
+/**
+ * The longest time for which peers are assumed to be still executing a long command, in ms. By then, the links to a
+ * silent peer have been closed.
+ */
 const MAX_WAIT_MS = 5000
 
 /** This share of each long command counts against the timeouts, up to a limit in ms, so that they expire in the end. */
@@ -27,7 +33,7 @@ const MAX_COUNTED_MS = 100
 /** Even an idle peer sends a heartbeat more often than this, unless it is executing a command. */
 const IDLE_SILENT_MS = 250
 
-/** An execution of this many ms may delay the peers too. */
+/** A slice of execution that takes this many ms may delay the peers too, because they execute the same commands. */
 const LONG_EXECUTION_MS = 10
 
 /** The notice by which a replica tells its peers that a long command was the reason for its silence. */
@@ -42,8 +48,8 @@ interface LongCommandsParts extends MemberParts {
  * Decides which time counts against no timeout, because long commands took it:
  *
  * - the time inside a long command, in which this replica could not respond to anything;
- * - a long gap between two turns in which the process used the CPU. That covers what no meter sees: cold code, garbage
- *   collection, a server that parses a large request, and state machines that report no work;
+ * - a long gap between two turns in which the process used the CPU. That covers what no state machine estimates: cold
+ *   code, garbage collection, a server that parses a large request, and state machines that report no work;
  * - after a long execution, the time in which a quorum is silent. Peers execute the same command, and may finish later.
  *
  * All end at {@link MAX_SLOWDOWN} times the metered work or the CPU time, so a pause or a failure is still detected.
@@ -63,28 +69,33 @@ export class LongCommands {
   isYielding = false
   /** Until when the peers may be executing a long command, in ms; 0 once that time has passed. */
   waitsUntilMs = 0
-  /** When the current gap began, in ms. */
+  /** When the member was last active, in ms. The time since then is the current gap. */
   awakeMs = 0
   /** Before this time in ms, {@link wake} would only set {@link awakeMs}, so a caller may do that instead. */
   quietUntilMs = 0
   readonly #member: LongCommandsParts
   /** The number of peers that this replica needs for a quorum. */
   readonly #quorumPeers: number
-  /** The time up to here is accounted for, in ms. */
+  /** Up to this time, in ms, it has been decided what is discounted. */
   #accountedMs = 0
   /** When a quorum was last heard, in ms, and the peers that were heard since. */
   #quorumMs = 0
   readonly #heard = new Set<number>()
-  /** When the first local work began after which no quorum has been heard, in ms; null if there is none. */
+  /**
+   * When the first local work began that no quorum has been heard after, in ms; null if there is none. Local work is
+   * what only this replica does, such as a stale read.
+   */
   #unheardSinceMs: number | null = null
-  /** Whether the event loop has polled for I/O since, late enough to find heartbeats. */
+  /** Whether a quorum has stayed silent since {@link #unheardSinceMs}, although its heartbeats would have been read. */
   #isCutOff = false
   #isExecuting = false
   /** Whether the current gap contains a long execution of committed commands, and not only local work. */
   #hasExecuted = false
   /** How much of the current gap is explained by work, in ms. */
   #explainedMs = 0
-  /** The time before the first long command of the gap, in ms. The CPU time of that command does not explain it. */
+  /**
+   * The part of the current gap before its first long command, in ms. The CPU time of that command does not explain it.
+   */
   #idleMs = 0
   /** When the CPU time was last sampled, and its value, in ms. */
   #sampledMs = 0
@@ -95,13 +106,16 @@ export class LongCommands {
     this.#quorumPeers = member.core.quorums.slow - 1
   }
 
-  /** Begins the first gap. */
+  /** Called when the member starts to run. No earlier time counts as a gap. */
   start(nowMs: number): void {
     this.awakeMs = nowMs
     this.#sample(nowMs)
   }
 
-  /** Called before each activity. Discounts the gap as far as CPU time explains it, and returns the rest, in ms. */
+  /**
+   * Called before each turn, frame or poll of the member. Discounts the gap as far as CPU time explains it, and returns
+   * the rest, in ms.
+   */
   wake(nowMs: number): number {
     const gapMs = nowMs - this.awakeMs
     const creditMs = gapMs < LONG_GAP_MS ? 0 : this.#cpuCreditMs - this.#explainedMs
@@ -114,7 +128,10 @@ export class LongCommands {
     return pausedMs
   }
 
-  /** Discounts a pause that was too short to be an outage, so that the requests in progress can complete. */
+  /**
+   * Discounts a pause of the process that was too short for clients to fail over, so that the requests in progress can
+   * complete.
+   */
   discountPause(ms: number): void {
     this.#member.turns.discount(ms - Math.min(COUNTED_SHARE * ms, MAX_COUNTED_MS))
   }
@@ -137,12 +154,10 @@ export class LongCommands {
     return this.waitsUntilMs > 0 || this.#unheardSinceMs !== null
   }
 
-  /** Called before each slice of execution. */
   beforeExecution(): void {
     this.#isExecuting = true
   }
 
-  /** Called after each slice of execution, with its time. */
   afterExecution(tookMs: number): void {
     this.#isExecuting = false
     if (tookMs < LONG_EXECUTION_MS) return
@@ -154,16 +169,17 @@ export class LongCommands {
   #discount(tookMs: number, creditMs: number, nowMs: number): void {
     const { core, turns } = this.#member
     const explainedMs = Math.min(Math.max(0, tookMs), creditMs)
-    // Only a poll for I/O can end a wait, so only the first command after each counts.
+    // What a request waits for can arrive only with a poll for I/O. So only the first command after a poll has a part
+    // that counts against the timeouts.
     const isFirst = this.#explainedMs === 0 && !this.isYielding
     const countedMs = isFirst ? Math.min(COUNTED_SHARE * explainedMs, MAX_COUNTED_MS) : 0
     if (isFirst) this.#yield()
     this.#explainedMs += explainedMs
     const isLocal = !this.#isExecuting && !this.#hasExecuted
-    // The peers may still be executing an earlier command.
+    // Local work counts in full here. Only the time in which peers may still execute an earlier command does not.
     if (isLocal && (this.#isCutOff || core.isDiskHung)) this.discountSilence(nowMs)
     else turns.discount(explainedMs - countedMs)
-    // The core would take the time for a pause, and restart its timers of the peers and the disk.
+    // Otherwise the core would mistake this time for a pause, and restart its timeouts for the peers and the disk.
     if (isLocal && tookMs <= creditMs) core.worked(explainedMs, nowMs)
     this.#accountedMs = nowMs
     if (this.#quorumPeers === 0) return
@@ -194,14 +210,14 @@ export class LongCommands {
 
   #afterPoll(action: () => void): void {
     const { clock } = this.#member.options
-    // If the caller runs in an I/O callback, the first action runs before the next poll.
+    // One `soon` is not enough: if the caller runs in an I/O callback, it runs before the next poll for I/O.
     clock.soon(() => clock.soon(action))
   }
 
   /**
    * Called when a long command has ended.
    *
-   * @param work the metered work of the command, in ns
+   * @param work the CPU time that the state machine has estimated for the command, in ns
    */
   ended(work: number, startMs: number): void {
     const nowMs = this.#member.options.clock.now()

@@ -37,17 +37,19 @@ export interface NodeOptions {
   /** The nonce of this start: 16 random bytes. */
   readonly startNonce: Uint8Array
   readonly engine: Engine
-  /** Set for a replica with a disk that, as far as it knows, belongs to no bootstrapped cluster yet. */
+  /**
+   * Whether and how the replica may bootstrap a cluster. Set if it has a disk, and knows of no bootstrapped cluster.
+   */
   readonly bootstrapGuard?: BootstrapRules
   /** Null for durability "memory": everything counts as durable at once. */
   readonly journal: Journal | null
-  /** The path of the data directory; without it, poison commands are not detected. */
+  /** The path of the data directory; without it, a command that crashes every start cannot be identified. */
   readonly directory?: string
   /** Where checkpoints are kept; without it none are taken, and the journal is never trimmed. */
   readonly checkpoints?: CheckpointStore
   /** Opens the state that precedes the first checkpoint; without it, the machine must be in that state at the start. */
   readonly openInitialState?: OpenInitialState
-  /** When checkpoints are taken; {@link CHECKPOINT_LIMITS} by default. */
+  /** The thresholds at which checkpoints are taken, and their rate of writing; `CHECKPOINT_LIMITS` by default. */
   readonly checkpointLimits?: CheckpointLimits
   /** The free space of the journal's disk; not watched if absent. */
   readonly space?: Space
@@ -60,25 +62,31 @@ export interface NodeOptions {
   readonly timing?: Timing
   /** How many own unexecuted instances are proposed without pacing; `WINDOW` by default. */
   readonly window?: number
-  /** Whether contended keys are steered to one member across regions. */
+  /** Whether writes of keys that several regions contend for are forwarded to one member. */
   readonly forwarding: boolean
-  /** See {@link CoreOptions.slotsAhead}. */
+  /** How far a peer's message may reach beyond the known slots of a row. Only tests lower it. */
   readonly slotsAhead?: number
-  /** See {@link CoreOptions.wideAreaMs}. */
+  /** The round trip to a majority, in ms, from which the cluster counts as spanning regions. Only tests lower it. */
   readonly wideAreaMs?: number
-  /** See {@link CoreOptions.isThrifty}. */
+  /**
+   * Lets a test decide whether the next proposal is thrifty, which asks only the nearest quorum for votes. By default
+   * it is while conflicts are frequent, which the argument tells.
+   */
   readonly isThrifty?: (isFrequent: boolean) => boolean
-  /** A link with this many unsent bytes is behind; `BEHIND_BYTES` by default. */
+  /** A link with this many unsent bytes counts as congested; `BEHIND_BYTES` by default. */
   readonly behindBytes?: number
-  /** A larger batch uses the bulk connection of a link; `LARGE_BATCH_BYTES` by default, less in simulations. */
+  /**
+   * A batch above this size uses the second connection of a link, so that it delays nothing; `LARGE_BATCH_BYTES` by
+   * default, less in simulations.
+   */
   readonly largeBytes?: number
-  /** How much is executed in one turn of the event loop, in the work of `Budget`; {@link WORK_PER_TURN} by default. */
+  /** How much is executed in one turn of the event loop, roughly in bytes processed; `WORK_PER_TURN` by default. */
   readonly workPerTurn?: number
   /** The limits of the session registry; they must be equal on all replicas. */
   readonly sessionLimits?: SessionLimits
   /** The minimum time for which a session is kept after its last use. */
   readonly sessionTtlMs: number
-  /** The maximum backlog for down members, in bytes; 0 for no limit. */
+  /** The most that is retained for members that are down, in bytes; 0 for no limit. */
   readonly backlogLimitBytes: number
   /** Called once on a fatal error: storage failed, the peers refused the member, or an invariant was violated. */
   readonly failed: (error: Error) => void
@@ -103,9 +111,9 @@ export interface SharedParts {
 export interface MemberOptions extends NodeOptions, SharedParts {
   /** The identity, with the membership of this member's epoch. */
   readonly identity: MemberIdentity
-  /** The epoch state, in this member's epoch. The runner reuses it for the next one. */
+  /** Tracks whether this epoch is still open, and which membership follows it. The next member gets the same object. */
   readonly epochs: Epochs
-  /** How the epoch started; null for epoch 0. */
+  /** The cluster id, and the memberships of this epoch and the previous one; null for epoch 0. */
   readonly epochStart: EpochStart | null
   /** Creates another engine, for the epoch with these members. */
   readonly makeEngine: (members: Membership) => Promise<Engine>
@@ -115,21 +123,23 @@ export interface MemberOptions extends NodeOptions, SharedParts {
    * both are loaded from disk.
    */
   readonly sessions: SessionRegistry | null
-  /** The agreed time of the previous epoch, if that had the same members. */
+  /** The time that the members' clocks agree on, as measured in the previous epoch, if that had the same members. */
   readonly time?: AgreedTime | undefined
   /** Until when the member may serve clients before its readiness check has passed, in ms; minus infinity for never. */
   readonly presumedReadyUntilMs: number
   readonly transport: MemberTransport
   readonly listener: MemberListener
-  /** Null without a data directory. */
+  /** Finds and replaces deleted files of the data directory; null without one. */
   readonly fileWatch: Pick<FileWatch, 'isRepairing' | 'check' | 'finish'> | null
   /** Called when a membership change has closed the epoch. */
   readonly ending: () => void
-  /** See `Requests.isChanging`. */
+  /**
+   * Whether requests currently wait for the next epoch, or for a short repair of the files, instead of being refused.
+   */
   readonly isChanging: () => boolean
   /**
    * Called when a membership change has closed the epoch and the closing checkpoint is complete, so that the next epoch
-   * may start. The member no longer participates; see {@link Member.handOver}.
+   * may start. The member no longer participates, and its pending requests can be handed over.
    */
   readonly ended: (next: EpochStart) => void
 }
@@ -140,13 +150,16 @@ export type JournaledInstance = Pick<InstanceView, 'row' | 'slot' | 'batchNumber
 export interface ExecutionListener {
   /** The lowest journal value that must not be trimmed, because the listener will read a batch from it. */
   readonly oldestValue: number
-  /** The memory that the listener holds. */
+  /** The memory that the listener holds, in bytes. */
   readonly bytes: number
   /** Called when a batch starts to execute. The bytes are never modified. */
   executes(instance: JournaledInstance, commands: Uint8Array): void
   /** Called when the state is replaced by a peer's, whose batches were not reported to {@link executes}. */
   skipsAhead(): void
-  /** Called when the epoch ends with the batches executed so far. `members` are the records for the next epoch. */
+  /**
+   * Called when the epoch ends with the batches executed so far. `members` are the records of the members' starts, for
+   * the next epoch.
+   */
   ends(next: EpochStart, members: readonly MemberRecord[]): void
 }
 
@@ -156,7 +169,7 @@ export interface MemberListener {
   feed: ExecutionListener | null
   /** Called when a member requests a checkpoint from this one. */
   asked(peer: number, ask: CheckpointAsk): void
-  /** Whether a state transfer is postponing the epoch rollover; see `EpochRollover`. */
+  /** Whether a state transfer is postponing the rollover to a new epoch, which would abort it. */
   isPostponed(): boolean
   /** Called while the backlog fills the journal so far that it must be discarded, even during a state transfer. */
   onOverdue(): void

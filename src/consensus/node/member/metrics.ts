@@ -31,7 +31,7 @@ export function metricsOf(member: Member): MemberMetrics {
   const { members } = identity.members
   const timers = options.machine.keyspace?.timers
   const up = members.map(({ id }, row) => [id, Number(core.peers.alive(row))] as const)
-  // The core keeps its last measurement of a peer that is down.
+  // A peer that is down has no round trip, although the core keeps its last measurement.
   const trips = members.map(
     ({ id }, row) => [id, core.peers.alive(row) ? tenths(core.peers.of(row).roundTripMs) : 0] as const,
   )

@@ -20,7 +20,7 @@ export const STALL_MS = 1000
 
 const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
 
-/** What an outage affects. */
+/** The parts of a member that an outage affects. */
 interface OutageParts {
   readonly options: MemberOptions
   readonly state: MemberStateView
@@ -43,25 +43,32 @@ type Abandonable = Required<Pick<TurnPart, 'abandon'>>
 
 /**
  * Makes a member give up its clients when they may have failed over, so that no abandoned write takes effect later
- * (architecture.md, Outages). An outage ends when `Readiness` has passed its check again. It has one of three causes:
+ * (architecture.md, Outages). An outage ends when the member has caught up and is ready again. It has one of three
+ * causes:
  *
  * - {@link poll}: the member is cut off from every quorum, or from its disk.
  * - {@link onLag}: it executes more slowly than a majority.
- * - {@link noticeGap}: its event loop has stood still for more than `OUTAGE_SILENCE_MS`, for whatever reason.
+ * - {@link noticeGap}: its event loop has stood still for more than `OUTAGE_SILENCE_MS`, for whatever reason. Such a
+ *   standstill is called a gap.
  *
- * After a shorter gap, connections stay open, and only clients that have left lose their writes ({@link Departures}).
- * But during a pause, the peers may have accepted a copy of this data directory instead (§9). So nothing more executes
- * until a quorum has responded to a new probe.
+ * After a shorter gap, connections stay open, and only the writes of clients that have left are withdrawn. But during a
+ * pause, the peers may have admitted a copy of this data directory in its place (protocol.md §9). So nothing more
+ * executes until a quorum has responded to a new probe.
  */
 export class Outages implements TurnPart {
   readonly #member: OutageParts
-  /** An epoch that has had no quorum yet is still starting, and its requests wait for their timeouts. */
+  /**
+   * `starting` lasts until the first quorum of the epoch. No outage begins meanwhile: requests wait for their timeouts.
+   */
   #contact: 'starting' | 'serving' | 'cut off' = 'starting'
   /** Since when the member has been unable to commit, in ms; infinity while it is able to. */
   #stuckSinceMs = Number.POSITIVE_INFINITY
-  /** How far the wall clock was ahead at the last activity, in ms. A host that sleeps may stop only `now()`. */
+  /**
+   * How far the wall clock was ahead of the monotonic clock at the last activity, in ms. While a host sleeps, the
+   * monotonic clock may stand still, and only this difference shows the gap.
+   */
   #aheadMs = Number.POSITIVE_INFINITY
-  /** The probe that execution waits for; null if there is none. */
+  /** The quorum read that execution waits for after a pause, and the number of its probe; null if there is none. */
   #check: { readonly read: ReadOfAll; readonly probe: number } | null = null
   /** The sum of the pauses since a quorum last responded, in ms. Clients were not served between them either. */
   #earlierMs = 0
@@ -75,7 +82,7 @@ export class Outages implements TurnPart {
     return this.#contact === 'serving'
   }
 
-  /** The servers hang up. Clients must not return before the member has executed what it has missed. */
+  /** Makes the servers disconnect their clients, and the member unready until it has executed what it has missed. */
   #begin(isCutOff = false): void {
     this.#member.readiness.restart()
     this.#member.options.listeners.outage.emit(isCutOff)
@@ -94,7 +101,7 @@ export class Outages implements TurnPart {
   /** Withdraws the writes of the member for as long as it is cut off. */
   poll(nowMs: number): void {
     const { core, proposals, state, options } = this.#member
-    // The peers leave an epoch that is ending.
+    // At the end of an epoch the peers leave it, so a lost quorum is no outage.
     if (state.isFrozen || !options.epochs.isOpen) return
     const mayCommit = core.hasQuorum && !core.isDiskHung
     this.#stuckSinceMs = mayCommit ? Number.POSITIVE_INFINITY : Math.min(this.#stuckSinceMs, nowMs)
@@ -132,19 +139,25 @@ export class Outages implements TurnPart {
     return nowMs - this.#member.longCommands.awakeMs + suspendedMs
   }
 
-  /** See `MemoryBudget.hasStalled`. A port can read the end of a connection before {@link noticeGap} is called. */
+  /**
+   * Whether input that was read this many ms ago may have waited through a gap. The current gap counts too, because a
+   * port can read the end of a connection before {@link noticeGap} is called.
+   */
   hasStalled(withinMs: number): boolean {
     const { options, state, departures } = this.#member
     const nowMs = options.clock.now()
     return departures.covers(nowMs - withinMs) || (state.isRunning && this.#gapMs(nowMs) > STALL_MS)
   }
 
-  /** The rest of the turn would propose before {@link noticeGap} is called. */
+  /** Holds proposals back if the command was a gap by itself. The rest of its turn runs before {@link noticeGap}. */
   afterLongCommand(): void {
     if (this.#gapMs(this.#member.options.clock.now()) > STALL_MS) this.#member.departures.afterWork()
   }
 
-  /** Called before each activity. Returns whether an outage has begun; queued frames are then ignored. */
+  /**
+   * Called before each turn, frame or poll of the member. Returns whether an outage has begun; queued frames are then
+   * ignored.
+   */
   noticeGap(nowMs: number): boolean {
     const member = this.#member
     const { longCommands } = member
@@ -168,13 +181,17 @@ export class Outages implements TurnPart {
     return isOutage
   }
 
-  /** The member stays unready throughout, so that the input which follows a response is not accepted. */
+  /**
+   * Begins an outage after a long gap, but first responds to what has executed. The member is not ready meanwhile, so
+   * the requests that clients have pipelined behind those are not accepted.
+   */
   #beginAfterGap(gapMs: number): void {
     const member = this.#member
     const { executor, proposals, options } = member
     const { identity, transport, logger, workCredit } = options
     logger.warn({ stalledMs: Math.round(gapMs) }, 'process was paused or busy; disconnecting clients and peers')
-    // A proxy may have cut off the reply to a write on credit. Its client would resend it, and cause the next outage.
+    // Allow no write to exceed the work limit for a while. A proxy may have cut off the reply to such a write, and its
+    // client would resend it, and cause the next outage.
     workCredit.close()
     try {
       // A client that gets no response to its long command would resend it for ever.
@@ -192,12 +209,16 @@ export class Outages implements TurnPart {
     this.#member.options.logger.warn({ stalledMs: Math.round(gapMs - this.#earlierMs) }, 'process pause detected')
     this.#earlierMs = this.#check === null ? 0 : gapMs
     this.#member.longCommands.discountPause(pausedMs)
-    // A PreAccept may not have reached the peers. The writes of the clients that are still there leave again.
+    // A PreAccept may not have reached the peers. So proposals are withdrawn, and repeated only for clients that are
+    // still connected.
     this.#member.proposals.proposer.withdraw()
     this.#member.departures.afterPause()
   }
 
-  /** A peer that has accepted a copy has closed its links to this process, and so does not respond. */
+  /**
+   * Stops execution until a quorum responds. A peer that has admitted a copy of this data directory during the pause
+   * has closed its links to this process, and so does not respond.
+   */
   #probe(nowMs: number): void {
     const { core, executor, time } = this.#member
     time.abandon()

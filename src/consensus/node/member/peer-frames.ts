@@ -16,7 +16,7 @@ export interface PeerFramesParts {
     readonly identity: { readonly members: Membership }
     readonly transport: Pick<Transport, 'send' | 'buffered'>
     readonly shares: Pick<ClusterShares, 'linkBytes'>
-    /** A link with this many unsent bytes is behind; {@link BEHIND_BYTES} by default. */
+    /** A link with this many unsent bytes is congested, which is called behind; {@link BEHIND_BYTES} by default. */
     readonly behindBytes?: number
   }
   readonly transfers: Pick<Transfers, 'route' | 'send' | 'bytesInFlight'>
@@ -26,7 +26,7 @@ export interface PeerFramesParts {
 /** A slow network sends this much in a few ms. */
 export const BEHIND_BYTES = 64 << 10
 
-/** The fraction of a link's memory that its main connection may always use. */
+/** A link has a bulk connection for large batches, and a main one, which may always use this fraction of its memory. */
 const MIN_MAIN_SHARE = 1 / 8
 
 /** Longer frames are split, because each received frame is a sign of life, even on a slow link. */
@@ -43,9 +43,12 @@ export class PeerFrames {
   readonly #parts: Uint8Array[][]
   /** The size of the messages of this turn, by row. */
   readonly #partBytes: number[]
-  /** The size of the messages since the last one with a batch, by row. A shorter send queue holds no batch. */
+  /**
+   * The size of the messages since the last one with a batch, by row. If no more than that is unsent, no batch is
+   * queued.
+   */
   readonly #bytesSinceBatch: number[]
-  /** The peers whose messages are kept; see {@link awaitLinks}. */
+  /** The peers whose messages are kept until their first link is up, as a bit set of rows. */
   #awaited: Votes = 0
   /** The peers that have had a link. */
   #linked: Votes = 0
@@ -146,7 +149,7 @@ export class PeerFrames {
     }
   }
 
-  /** Both connections of a link share its memory, but large batches cannot lock the others out. */
+  /** The bytes that the main connection may queue: the link's memory less the large batches, but at least a minimum. */
   #mainRoomBytes(to: number): number {
     const linkBytes = this.#linkBytes
     return Math.max(linkBytes - this.#member.transfers.bytesInFlight(to), linkBytes * MIN_MAIN_SHARE)

@@ -75,14 +75,17 @@ export class PeerInput {
     this.#member.turns.arm()
   }
 
-  /** A piece of a frame is a sign of life: the peer's heartbeats may be queued behind that frame, or be lost. */
+  /**
+   * Called when a part of a long frame arrives. That is a sign of life: the peer's heartbeats may be queued behind that
+   * frame, or be lost.
+   */
   receiving(from: number): void {
     const { options, core } = this.#member
     const row = rowOf(options.identity.members, from)
     if (row >= 0) core.peers.onSignOfLife(row, options.clock.now())
   }
 
-  /** Handles a frame from a peer of this epoch; see `TransportHandlers.frame`. */
+  /** Handles a frame from a peer of this epoch. Returns false if it is corrupt, so that its link is closed. */
   receive(from: number, bytes: Uint8Array): boolean {
     const { options, state, core, incarnations, frames, outages, longCommands } = this.#member
     incarnations.onFrame(from)
@@ -97,7 +100,10 @@ export class PeerInput {
     return true
   }
 
-  /** Notices need no journal, and those of a member that the change removes cannot be repeated in the next epoch. */
+  /**
+   * While the epoch is ending, only notices (broadcasts outside the log) are handled. They need no journal, and a
+   * member that the change removes could not repeat its notices in the next epoch.
+   */
   #handleFrozen(row: number, message: AnyMessage): void {
     if (isNoticeMessage(message)) this.#member.options.notices.receive(row, message)
   }
@@ -120,14 +126,14 @@ export class PeerInput {
     else catchUp.receive(row, message)
   }
 
-  /** Handles a notice: those between members here, and the others in the listeners. */
+  /** Handles a broadcast of a peer. Three kinds are meant for the member itself; all others go to the listeners. */
   onNotice(from: number, bytes: Uint8Array, ageMs: number): void {
     const { options, core, watches } = this.#member
     const { identity, clock, listeners } = options
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return watches.keep()
     const isCatchingUp = equalBytes(bytes, 0, bytes.length, CATCHING_UP, 0, CATCHING_UP.length)
     if (isCatchingUp) return this.#member.turns.yieldUntil(clock.now() + YIELD_MS - ageMs)
-    // The silence says nothing about the peer's usual turns, so it must not slow down the detection of its next one.
+    // The peer was silent because of a long command. That silence must not lengthen the timeout for its failure.
     const wasBusy = equalBytes(bytes, 0, bytes.length, WAS_BUSY, 0, WAS_BUSY.length)
     if (wasBusy) return core.peers.onWasBusy(rowOf(identity.members, from))
     listeners.notice.emit(from, bytes, ageMs)

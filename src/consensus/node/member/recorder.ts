@@ -48,13 +48,16 @@ const At = {
 const COMMITTED = At.times + PHASES.indexOf('committed')
 const EXECUTED = At.times + PHASES.indexOf('executed')
 
-/** Special trail positions: the instance touches no keys, or its batch has not arrived yet. */
+/**
+ * Special values of `At.trail`, which otherwise is the position of the instance's keys in the `KeyTrail`: the instance
+ * touches no keys, or its batch has not arrived yet.
+ */
 const NO_KEYS = -1
 const UNKNOWN = -2
 
 const NO_TEXT: BatchText = { commands: 0, keys: [] }
 
-/** Shorter waits, in ms, are not reported. */
+/** A shorter wait between the commit and the execution of an instance, in ms, is not reported. */
 const WAIT_MS = 1
 
 /** The member whose instances are recorded. Only its options exist when the recorder is constructed. */
@@ -91,7 +94,7 @@ export class Recorder {
     this.#completeSinceMs = options.clock.now()
   }
 
-  /** See `CoreOptions.progress`. */
+  /** Records that an instance has reached a phase. `path` is set for a commit that this replica has decided. */
   readonly step = (instance: InstanceView, phase: Phase, path: CommitPath | null): void => {
     const { executor, options } = this.#member
     const nowMs = options.clock.now()
@@ -254,7 +257,10 @@ export class Recorder {
     return last
   }
 
-  /** See {@link InstanceReport.conflicts}. */
+  /**
+   * Returns the dependencies of the instance in other rows, as `ROW.SLOT`, whose keys are known to interfere with its
+   * own.
+   */
   #conflictsOf(at: number): string[] {
     const own = this.#entries[at + At.trail] as number
     return this.#dependenciesOf(at).flatMap(({ name, offset }) => {

@@ -7,7 +7,7 @@ import { NEARLY_FULL } from '../limits/write-limits.ts'
 import type { JournalWriter } from './journal-writer.ts'
 import type { MemberState } from './member-state.ts'
 
-/** The free space of a disk. Implementations: the real one in storage/space.ts, and the simulator's. */
+/** The free space of a disk. The disk may be real or simulated. */
 export interface Space {
   /** The size of the volume as of the last {@link free}; absent if it is unlimited. */
   readonly totalBytes?: number
@@ -30,11 +30,14 @@ export interface SpaceWatchParts extends MemberParts {
   readonly checkpointer: Pick<Checkpointer, 'stop'> | null
 }
 
-/** The check intervals are short enough that the reserve cannot fill up between two checks. */
+/**
+ * The intervals of the checks under load, and while the disk is nearly full. They are so short that the space which is
+ * kept free (`Space.fullBytes`) cannot be used up between two checks.
+ */
 const CHECK_MS = 200
 const LOW_SPACE_CHECK_MS = 25
 
-/** The interval until this part of the reserve is written: 256 KiB on a large disk. */
+/** The interval while less than `SLOW_PART` of `Space.fullBytes` was written since the last check. */
 const SLOW_CHECK_MS = 1000
 const SLOW_PART = 1 / 256
 

@@ -18,7 +18,7 @@ import { MAX_TRANSFER_MS } from '../../../core/protocol/timing.ts'
 import type { MemberTransport } from '../../transport/transport.ts'
 import type { MemberParts } from '../base/turn-part.ts'
 
-/** Stands for the batch that the receiver already has, in a message that requires one. */
+/** A placeholder for a batch that the receiver already has, in a message that requires one. */
 const ELIDED: Batch = { footprint: Uint32Array.of(0), commands: Uint8Array.of(0) }
 
 /** A real batch is empty or consists of groups, whose headers are longer than one byte. */
@@ -39,7 +39,7 @@ interface TransfersParts extends Pick<MemberParts, 'arm'> {
     CoreHandle,
     'nowMs' | 'instance' | 'isTruncated' | 'knownBatch' | 'receive' | 'learnFootprint' | 'peers'
   >
-  /** Sends on the main connections. */
+  /** Sends on the main connection of a link, which carries everything except large batches. */
   readonly frames: { add(messages: readonly { readonly to: number; readonly message: TransferMessage }[]): void }
 }
 
@@ -48,10 +48,13 @@ interface Transfer extends InstanceId {
   /** Whether the peer has the batch, or will have it when the bulk connection has delivered it. */
   readonly isHeld: boolean
   readonly startMs: number
-  /** The offsets on the bulk connection at which the batch ends, and at which the last message about it ends. */
+  /**
+   * The offsets in the bytes of the bulk connection at which the batch ends, and at which the last message about it
+   * ends.
+   */
   readonly batchEnd: number
   end: number
-  /** The footprint, until it has been sent ahead; null if it is too large for that. */
+  /** The hashes of the batch's keys, until they are sent ahead on the main connection; null if there are too many. */
   footprint: BatchFootprint | null
 }
 
@@ -68,16 +71,17 @@ class PeerTransfers {
   arrived = 0
   headSinceMs = 0
   /**
-   * How long a frame is announced at the head of the queue. It grows until the frames of a slow link fit into it; with
-   * a fixed limit, each attempt there would become a no-op.
+   * For how long heartbeats ask the peers to wait for the frame at the head of the queue, in ms. It grows until the
+   * frames of a slow link arrive in time. With a fixed limit, the peers would recover each such instance as a no-op.
    */
   maxWaitMs = MAX_TRANSFER_MS
 }
 
 /**
- * Moves large batches between members (architecture.md, Links). They use the bulk connection of a link, so that no
- * other instance and no heartbeat waits behind them. However often the core repeats a message, its batch crosses a link
- * once, unless the receiver reports that it lacks it. To the core, all of this is delay or loss of messages.
+ * Moves large batches between members (architecture.md, Links). They use the second connection of a link, the bulk
+ * connection, so that no other instance and no heartbeat waits behind them. However often the core repeats a message,
+ * its batch crosses a link once, unless the receiver reports that it lacks it. To the core, all of this is delay or
+ * loss of messages.
  *
  * A repeated message leaves the batch out, and the receiver puts in its own copy, since the batch of an instance never
  * changes. Heartbeats list the instances that wait for a transfer, and the peers of the sender neither recover them nor
@@ -146,14 +150,15 @@ export class Transfers {
     if (!('batch' in message)) return core.receive(from, message)
     const { epoch, row, slot, batch } = message
     if (batch === null) {
-      // This precedes the Ask with which the core responds.
+      // The report must leave before the core requests the batch, or the peer would leave the batch out again.
       if ('command' in message && message.command === CommandKind.batch) this.#reportIfMissing(from, message)
       core.receive(from, message)
     } else if (!isElided(batch)) {
       core.receive(from, message)
       if (this.#isLarge(message)) this.#onLarge(from, message)
     } else if (this.#isDecided(message)) {
-      // The batch may be gone, and every request about a decided instance gets the same response.
+      // The batch may have been discarded here. Any request about a committed instance gets the same response, so the
+      // core is given one that needs no batch.
       core.receive(from, { type: MessageType.tryRecover, epoch, row, slot })
     } else {
       const own = core.knownBatch(row, slot)
@@ -175,8 +180,9 @@ export class Transfers {
   }
 
   /**
-   * Returns `Heartbeat.transfers` for a peer, and sends it the footprints of the batches that have not arrived. On a
-   * fast link there are hardly any. Discards the transfers of instances that their receivers have committed.
+   * Returns the instances whose batches are still in transit, for the heartbeat to a peer, and sends it the keys of the
+   * batches that it still lacks. On a fast link there are hardly any. Discards the transfers of instances that their
+   * receivers have committed.
    */
   announce(to: number): InstanceId[] {
     const { core } = this.#member
@@ -193,7 +199,8 @@ export class Transfers {
           continue
         }
         if (receiver === to) this.#sendFootprint(to, transfer)
-        // Members that all send a batch to a silent recoverer would otherwise wait for each other.
+        // A transfer to a third member counts only while that member is up. If it has begun a recovery and then gone
+        // silent, all members that send it the batch would otherwise wait for each other.
         const isAwaited = receiver === to || (alive && !this.#isDecided(transfer))
         const isOverdue = core.nowMs >= Math.max(startMs, peer.headSinceMs) + peer.maxWaitMs
         if (isAwaited && !isOverdue) awaited.set(key, { row, slot })
@@ -233,7 +240,9 @@ export class Transfers {
     transfer.footprint = null
   }
 
-  /** The sender of a large batch has it. If the core has dropped the message, the sender must send it again. */
+  /**
+   * Notes that the sender of a large batch has it. If the core has dropped the message, reports the batch as missing.
+   */
   #onLarge(from: number, message: BatchMessage): void {
     const isKnown = this.#of(from).byInstance.get(keyOf(message))?.isHeld ?? from === message.row
     if (!isKnown) this.#remember(from, message, true)
@@ -241,7 +250,7 @@ export class Transfers {
     if (early !== null) this.#member.core.learnFootprint(early)
   }
 
-  /** Returns whether the batch is missing. */
+  /** Tells the peer if this replica still needs the batch of the instance, and returns whether it does. */
   #reportIfMissing(to: number, { epoch, row, slot }: InstanceMessage): boolean {
     const { core } = this.#member
     if (core.instance(row, slot)?.known === true || this.#isDecided({ row, slot })) return false

@@ -22,7 +22,10 @@ import type { MemberStateView } from './member-state.ts'
 import type { Outages } from './outages.ts'
 import type { PeerFrames } from './peer-frames.ts'
 
-/** The most budgets that one turn gets. It then still ends well before peers suspect this replica. */
+/**
+ * A turn that is behind with execution gets up to this many times the usual budget of time and work. It then still ends
+ * well before peers suspect this replica.
+ */
 const MAX_MERGED_BUDGETS = 8
 
 /** The longest pause of execution for a peer that is catching up. */
@@ -51,9 +54,9 @@ interface TurnedParts extends LongCommandListener {
 
 /**
  * Runs the turns of a member. Received messages are already in the core; the batched proposals follow; the turn's
- * records become ONE journal value; messages that need no sync are sent, one frame per peer; and committed instances
- * are executed within the turn's budget. Messages that wait for the journal are sent when it is durable, while the next
- * turns continue.
+ * records become a single journal value; messages that need no sync are sent, one frame per peer; and committed
+ * instances are executed within the turn's budget. Messages that wait for the journal are sent when it is durable,
+ * while the next turns continue.
  */
 export class Turns {
   /** Schedules the turns that are not triggered by input. */
@@ -61,7 +64,7 @@ export class Turns {
   readonly #member: TurnedParts
   readonly #clock: Clock
   readonly #longCommands: LongCommands
-  /** The parts, in call order. */
+  /** The parts of the member, in the order in which their hooks are called. */
   readonly #parts: readonly TurnPart[]
   /** The parts that implement each hook. */
   readonly #turnParts: readonly WithMethod<'turn'>[]
@@ -74,16 +77,18 @@ export class Turns {
   readonly #accepts: AcceptPriority
   readonly #backpressure = new Backpressure()
   #armed = false
-  /** Only input of the core has asked for the scheduled turn, and that turn has produced nothing for the parts. */
+  /** Whether only input for the core has caused the scheduled turn, so that the parts may be skipped in it. */
   #isForCore = false
   #turning = false
   /** When the last turn ended, in ms, if it spent its budget; otherwise null. */
   #spentMs: number | null = null
-  /** A turn for the brief deadline of the core is scheduled. */
+  /** Whether a turn is scheduled for the time at which the core stops waiting briefly for the votes of a fast path. */
   #isBrief = false
-  /** A long stale read has kept execution from starting in its turn. */
+  /**
+   * Whether a long stale read has kept execution from starting in its turn, so that execution goes first in the next.
+   */
   #owesExecution = false
-  /** Until when this member yields, and the time of execution for which it has yet to rest, in ms. */
+  /** Until when this member slows down for a peer, and the time of execution for which it has yet to rest, in ms. */
   #yieldsUntilMs = 0
   #owedRestMs = 0
   #isResting = false
@@ -120,7 +125,9 @@ export class Turns {
     this.#member.core.start(this.#member.options.journal?.last ?? 0, nowMs)
   }
 
-  /** Rests as long as its own instances take to execute, until `untilMs`, so that a peer catches up (`LagWatch`). */
+  /**
+   * Until `untilMs`, pauses execution for as long as each own instance has taken, so that a lagging peer catches up.
+   */
   yieldUntil(untilMs: number): void {
     this.#yieldsUntilMs = Math.max(this.#yieldsUntilMs, untilMs)
   }
@@ -148,7 +155,8 @@ export class Turns {
   /** Called after input has reached the core. Schedules a turn if there are effects or something is due. */
   react(nowMs: number): void {
     const { core } = this.#member
-    // Unless the core is calm, the input may have opened something that cannot wait for the alarm.
+    // A calm core has nothing open that needs a timer. Otherwise the input may have opened something, which cannot wait
+    // for the distant alarm of a sleeping member.
     const mayBeOpen = core.calmUntilMs === 0 && this.pace.alarmMs !== null
     if (!core.hasEffects && !mayBeOpen && !core.isCheckDue(nowMs)) return this.#armForBrief(nowMs)
     if (this.#armed) return
@@ -159,7 +167,8 @@ export class Turns {
   /** Schedules a turn for a fast-path commit that waits briefly, so that it does not wait for the next regular turn. */
   #armForBrief(nowMs: number): void {
     const { core } = this.#member
-    // An overdue deadline is left to the regular turns, because the disk may hang. A calm member has no such turns.
+    // A deadline that has passed is left to the regular turns: if the disk hangs, a timer for it would fire again and
+    // again. A calm member sleeps, and has no regular turns, so it needs the timer even then.
     if (this.#isBrief || core.briefMs <= (core.calmUntilMs > 0 ? 0 : nowMs)) return
     this.#isBrief = true
     // Round up: a timer that fires early would cause one empty turn after another.
@@ -177,7 +186,7 @@ export class Turns {
     this.turn()
   }
 
-  /** Like {@link turn}, unless one is scheduled and waits for connections to be accepted. */
+  /** Runs a turn now, unless the scheduled one is waiting for new connections to be accepted first. */
   tryTurn(): void {
     if (!this.#accepts.isWaiting) this.turn()
   }
@@ -208,7 +217,10 @@ export class Turns {
     this.#accepts.worked(nowMs)
   }
 
-  /** Leaves the turn after a long read to execution. A series of such reads would otherwise make the member lag. */
+  /**
+   * Serves the waiting stale reads, except in the turn after a long one, which is left to execution. A series of long
+   * reads would otherwise make the member lag.
+   */
   #serveStaleReads(): void {
     if (this.#owesExecution) this.arm()
     else this.#member.staleReads.run()
@@ -216,15 +228,16 @@ export class Turns {
   }
 
   /**
-   * Execution that is behind gets as much time as the rest of the event loop has taken since the last turn. A crowd of
-   * clients would otherwise leave it almost none, and the commands that were admitted would all time out.
+   * Returns the number of budgets for this turn. Execution that is behind gets as much time as the rest of the event
+   * loop has taken since the last turn. A crowd of clients would otherwise leave it almost none, and the commands that
+   * were admitted would all time out.
    */
   #budgetsAt(nowMs: number): number {
     if (this.#spentMs === null) return 1
     return Math.min(Math.max(Math.floor((nowMs - this.#spentMs) / BUDGET_MS), 1), MAX_MERGED_BUDGETS)
   }
 
-  /** The protocol part of a turn: sends and executes. A suspended or frozen member skips it. */
+  /** The protocol part of a turn: sends and executes. It is skipped while the disk is full, or the epoch is ending. */
   #takePart(nowMs: number): void {
     const { core, executor, frames, reads, options } = this.#member
     const isCheck = core.isCheckDue(nowMs)
@@ -247,7 +260,10 @@ export class Turns {
     if (this.pace.alarmMs !== null) this.pace.adjust(isCheck)
   }
 
-  /** Handles the effects of a calm core at once. Returns whether they were only votes, which concern no part. */
+  /**
+   * Handles the effects of a calm core without calling the parts. Returns whether they were only votes for the
+   * instances of peers, so that the rest of the turn can be skipped.
+   */
   #onlyVotes(): boolean {
     const { core, executor } = this.#member
     while (this.#isForCore && core.calmUntilMs > 0 && this.#handle());
@@ -256,7 +272,10 @@ export class Turns {
     return onlyVotes
   }
 
-  /** Returns whether anything was done, so that there may be more. */
+  /**
+   * Takes the effects of the core: sends, journals and executes them. Returns whether there were any, so more may
+   * follow.
+   */
   #handle(): boolean {
     const { core, journal, frames, proposals, reads, executor, options } = this.#member
     if (!core.hasEffects && !executor.pending && !(reads.hasWork && reads.pending)) return false
@@ -286,7 +305,10 @@ export class Turns {
     return records.length + messages.length + results > 0
   }
 
-  /** Whether the effects are only the commit of one short write of this replica. Its client waits, and no peer does. */
+  /**
+   * Whether the effects are only the commit of one short write of this replica. Its client then gets the response
+   * before the peers get the Commit, for which they are in no hurry.
+   */
   #isLoneWrite({ records, messages, commits: [commit] }: Effects): boolean {
     const { core, executor } = this.#member
     if (commit?.row !== core.id || records.length > 0 || messages.length !== core.quorums.replicas - 1) return false
@@ -318,7 +340,7 @@ export class Turns {
     const tookMs = this.#clock.now() - startMs
     this.#longCommands.afterExecution(tookMs)
     checkpointer?.executed(tookMs)
-    // A member that only follows must not rest, or it could fall behind too.
+    // Rest only after own instances. A member that rested after those of others could fall behind too.
     if (running > 0 && (proposals.proposer.running < running || executor.unfinished?.row === core.id))
       this.#rest(tookMs)
     return instances
@@ -363,7 +385,7 @@ const TURN_MS = 10
 /** The interval of {@link TurnPart.poll} while something is pending. */
 const POLL_MS = 25
 
-/** A sleeping member polls with a check of the core, unless it has polled within this time. */
+/** A sleeping member polls its parts whenever the core checks its timeouts, but at most once in this many ms. */
 const SLEEPING_POLL_MS = 100
 
 interface PaceOptions {
@@ -377,16 +399,18 @@ interface PaceOptions {
 
 /**
  * Schedules the timer-driven turns of a member: frequently while something is pending, and otherwise when the next
- * deadline is due, so that an idle replica uses almost no CPU. While the member sleeps, its core may be calm, and then
- * healthy writes do not count as pending.
+ * deadline is due, so that an idle replica uses almost no CPU. While the member sleeps, its core may be calm: writes on
+ * the fast path then advance by their messages alone, and do not count as pending.
  */
 export class Pace {
   readonly #options: PaceOptions
   /** Cancels the turn timer or the alarm; null while stopped. */
   #stopTurns: (() => void) | null = null
-  /** Cancels the poll timer, which fires once more after nothing is pending. */
+  /**
+   * Cancels the poll timer. That timer fires once more after the member has begun to sleep, and then cancels itself.
+   */
   #stopPolls: (() => void) | null = null
-  /** When the alarm fires, in ms; null while something is pending. */
+  /** When the alarm wakes the sleeping member, in ms; null while something is pending, and turns are frequent. */
   alarmMs: number | null = null
   /** The parts that have deadlines. */
   readonly #timedParts: readonly TurnPart[]
@@ -431,12 +455,13 @@ export class Pace {
   /**
    * Call this after each turn while {@link alarmMs} is set: something may be pending now.
    *
-   * @param hasChecked whether the core ran a check in that turn. If input caused it, the alarm and its poll are skipped
+   * @param hasChecked whether the core checked its timeouts in that turn. That postpones the alarm, so the poll that
+   * would have come with the alarm is made here
    */
   adjust(hasChecked = false): void {
     const { clock } = this.#options
     if (hasChecked && this.#stopTurns !== null && clock.now() >= this.#polledMs + SLEEPING_POLL_MS) this.#poll()
-    // The timers were stopped.
+    // The member has stopped, possibly in that poll.
     if (this.#stopTurns === null) return
     const dueMs = this.#dueMs
     // Work that is due but was not done in this turn is retried at the regular interval.
@@ -462,9 +487,9 @@ export class Pace {
     this.#stopTurns?.()
     this.alarmMs = dueMs
     const alarm = () => {
-      // No deadline is 0, so this timer is replaced even if the turn is skipped.
+      // No deadline equals 0, so `adjust` replaces this timer even if the turn is skipped and the deadline stays.
       this.alarmMs = 0
-      // The poll follows the turn in any case.
+      // This keeps the turn from polling, because a poll follows it anyway.
       this.#polledMs = clock.now()
       turn()
       this.#poll()

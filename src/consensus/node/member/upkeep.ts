@@ -5,7 +5,7 @@ import type { MemberParts, TurnPart } from '../base/turn-part.ts'
 import type { Expiries } from '../clients/time/expiries.ts'
 import type { Proposals } from '../clients/writes/proposals.ts'
 
-/** An instance is stalled if its commit takes this much longer than two round trips, in ms. */
+/** The state machine is told that an instance is stalled if its commit takes this many ms more than two round trips. */
 const STALLED_MS = 25
 
 interface UpkeepParts extends MemberParts {
@@ -13,7 +13,7 @@ interface UpkeepParts extends MemberParts {
   readonly proposals: Pick<Proposals, 'submitOwn'>
 }
 
-/** Proposes the state machine's own commands (`Bookkeeping.upkeep`), one at a time. */
+/** Proposes the commands that the state machine asks for to maintain its replicated state, one at a time. */
 export class Upkeep implements TurnPart {
   readonly #member: UpkeepParts
   #isRunning = false
