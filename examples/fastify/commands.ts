@@ -1,5 +1,5 @@
 // The commands of the shop. Each runs atomically, on every replica.
-import { type Client, KeyValueStore } from 'epaxos'
+import { type Client, KeyValueStore, type Tx, type View } from 'epaxos'
 
 export interface Order {
   readonly item: string
@@ -13,9 +13,10 @@ export interface Message {
   readonly text: string
 }
 
-/** The name of the election, and the key in which the cluster counts its terms. Commands can only read that key. */
+/** The name of the election, and the keys with its latest term and its leader. Commands can only read those keys. */
 export const ELECTION = 'outbox'
 const TERM = `leaders/${ELECTION}/token`
+const LEADER = `leaders/${ELECTION}/holder`
 
 export const OUTBOX = 'outbox/'
 
@@ -24,8 +25,8 @@ function failure(code: string, message: string): Error {
   return Object.assign(new Error(message), { code })
 }
 
-function assertLeader(current: number | undefined, term: number): void {
-  if (term !== current) throw failure('fenced', `term ${term} is not the current one`)
+function assertLeader(tx: View, term: number): void {
+  if (!tx.has(LEADER) || tx.get(TERM) !== term) throw failure('fenced', `term ${term} is not the current one`)
 }
 
 const commands = {
@@ -54,19 +55,19 @@ const commands = {
 
   /** Returns the message if it is still queued, but only to the current leader. */
   undelivered: {
-    keys: (_term: number, id: string) => [TERM, `${OUTBOX}${id}`],
-    read([current, message]: [number?, Message?], term: number) {
-      assertLeader(current, term)
-      return message
+    keys: (_term: number, id: string) => [TERM, LEADER, `${OUTBOX}${id}`],
+    view(tx: View, term: number, id: string): Message | undefined {
+      assertLeader(tx, term)
+      return tx.get(`${OUTBOX}${id}`)
     },
   },
 
   /** Removes the message from the outbox. No election can come between the check of the term and the change. */
   markDelivered: {
-    keys: (_term: number, id: string) => [TERM, `orders/${id}`, `${OUTBOX}${id}`],
-    run([current, order, message]: [number?, Order?, Message?], term: number) {
-      assertLeader(current, term)
-      return message === undefined ? {} : { values: [current, { ...order, deliveredInTerm: term }, undefined] }
+    keys: (_term: number, id: string) => [TERM, LEADER, `orders/${id}`, `${OUTBOX}${id}`],
+    update(tx: Tx, term: number, id: string): void {
+      assertLeader(tx, term)
+      if (tx.delete(`${OUTBOX}${id}`)) tx.put(`orders/${id}`, { ...tx.get(`orders/${id}`), deliveredInTerm: term })
     },
   },
 }

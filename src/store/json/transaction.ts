@@ -110,6 +110,14 @@ export class Transaction implements Tx {
     })
   }
 
+  has(name: string): boolean {
+    const key = this.#key(name)
+    return this.#access(() => {
+      this.#reach(key, false)
+      return this.#options.keyspace.keyspaceFor(key).find(key, 0, key.length) >= 0
+    })
+  }
+
   put(name: string, value: unknown, options?: { readonly ttlMs?: number | undefined }): void {
     if (options !== undefined) assertNames('a put', options, ['ttlMs'])
     const ms = options?.ttlMs

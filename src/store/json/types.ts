@@ -40,6 +40,8 @@ type KeyOf<Data> = keyof Data & string
 export interface View<Data = AnyData> {
   /** Returns a copy of the value; undefined if the key is absent. Throws `wrong_type` if it holds no JSON. */
   get<Key extends KeyOf<Data>>(key: Key): Data[Key] | undefined
+  /** Returns whether the key exists, whatever it holds. The holder of a lock, for one, is no JSON. */
+  has(key: KeyOf<Data>): boolean
   /**
    * Runs a Redis data command in database 0, and returns its RESP3 reply: a map as a flat array, and an integer beyond
    * ±(2⁵³−1) as a bigint. An error reply throws. A blocking command does not block.
