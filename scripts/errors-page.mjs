@@ -43,6 +43,7 @@ The exit codes are those of \`put\`, \`get\`, \`del\`, \`incr\`, \`cas\` and \`m
       changed: 'Read the key again, then retry with the new precondition.',
       held: 'Retry later, or use a longer timeout.',
       lost: 'Stop the work that the lock protects, then acquire it again.',
+      released: 'Nothing: stop the work that the lock has protected.',
       feed_trimmed:
         'Rebuild what the consumer derives from the feed, or accept the loss and follow from `feed.start()`.',
       feed_replaced:

@@ -78,6 +78,7 @@ export const ERROR_MAPPINGS: { readonly [code in ErrorCode]: ErrorMapping } = {
   changed: { status: 412, command: unmet, replica: internal },
   held: { status: 409, command: unmet, replica: internal },
   lost: { status: 409, command: unmet, replica: internal },
+  released: { status: 409, command: unmet, replica: internal },
   feed_trimmed: { status: 409, command: unmet, replica: internal },
   feed_replaced: { status: 409, command: unmet, replica: internal },
   not_found: { status: 404, command: unmet, replica: internal },

@@ -42,9 +42,10 @@ test('a key goes when its client closes, or within its TTL after its process die
   const { cluster, a, b, c } = all
   const entry = await a.ephemeral('closed', '', { ttlMs })
   await b.ephemeral('dead', '', { ttlMs })
-  const late = a.ephemeral('late', '', { ttlMs })
+  const late = rejects(a.ephemeral('late', '', { ttlMs }), 'closed')
   await a.close()
-  assert.equal([entry.signal.reason.code, (await late).signal.aborted], ['lost', true])
+  await late
+  assert.is(entry.signal.reason.code, 'lost')
   assert.equal((await c.keys()).keys, ['dead'])
   await cluster.crash(1)
   await cluster.advance(ttlMs)

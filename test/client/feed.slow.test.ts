@@ -1,7 +1,9 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { TransientError } from '../../src/client/connection/retries.ts'
 import { Feed } from '../../src/client/watches/feed.ts'
-import { type Client, CommandError, connect, type FeedEntry, jsonMachine } from '../../src/index.ts'
+import { systemRuntime } from '../../src/consensus/base/runtime.ts'
+import { type Client, connect, type FeedEntry, jsonMachine } from '../../src/index.ts'
 import { dataCommand } from '../../src/store/encoding/data-command.ts'
 import { testCluster } from '../../src/testing/index.ts'
 import { STEP_COMMANDS, type Step } from '../store/transaction-steps.ts'
@@ -88,7 +90,7 @@ test('a trim removes nothing of a feed that replaces its own between any two of 
       if (left-- === 0) await run(db, ['delete', 'f'], ...appends('a', 'b', 'c'))
       return db.execute(...args)
     }
-    const trimmed = new Feed({ execute }, 'f', () => db.watch('f')).trim(through)
+    const trimmed = new Feed({ execute }, 'f', () => db.watch('f'), systemRuntime).trim(through)
     await trimmed.catch(({ code }) => assert.is(code, 'feed_replaced'))
     assert.equal(eventsOf(await db.feed('f').last(9)), left < 0 ? ['c', 'b', 'a'] : [3], `before command ${at}`)
   }
@@ -118,7 +120,7 @@ test('a trim repeats a command of bounded size, and reads no event', async () =>
       commands++
       return db.execute(...args)
     }
-    await new Feed({ execute }, 'f', () => db.watch('f')).trim(through.position)
+    await new Feed({ execute }, 'f', () => db.watch('f'), systemRuntime).trim(through.position)
     assert.equal([commands, await db.feed('f').last(9)], [expectedCommands, [last]])
   }
 })
@@ -134,7 +136,7 @@ test('a trim works if the event at its position was deleted, and if the cluster 
   const renamed = (command: Uint8Array) =>
     Buffer.from(Buffer.from(command).toString('latin1').replace('xcut', 'xxxx'), 'latin1')
   const execute: typeof db.execute = (command, options) => db.execute(renamed(command), options)
-  await new Feed({ execute }, 'f', () => db.watch('f')).trim(fourth?.position as string)
+  await new Feed({ execute }, 'f', () => db.watch('f'), systemRuntime).trim(fourth?.position as string)
   assert.equal(eventsOf(await db.feed('f').last(9)), [5])
 })
 
@@ -192,7 +194,7 @@ test('a follower repeats a refused read without a further event, and ends when i
     const feed = db.feed('f')
     feed.end = () => {
       Reflect.deleteProperty(feed, 'end')
-      return Promise.reject(new CommandError(code, 'refused', 'the replica has refused the read'))
+      return Promise.reject(new TransientError(code, 'refused', 'the replica has refused the read'))
     }
     assert.is((await next(feed, null)).value?.event, 1)
   }

@@ -64,6 +64,9 @@ class CountingStore implements LeaseStore {
     return this.#db.watchLazily(prefix)
   }
 
+  withSignal = () => this
+  rejection = () => null
+
   async #counted<T>(request: Promise<T>): Promise<T> {
     const before = this.#trips.done
     const response = await request

@@ -68,6 +68,9 @@ class OneLock implements LeaseStore {
     return false
   }
 
+  withSignal = () => this
+  rejection = () => null
+
   watchLazily(): never {
     throw new Error('no waiter is expected')
   }
@@ -107,8 +110,8 @@ for (const [what, isKept] of [
 
 test('a free lock is acquired with waitMs 0, however long the response takes', async () => {
   const store = new OneLock(30)
-  const leases = new Leases(store)
   for (const waitMs of [0, 1]) {
+    const leases = new Leases(store)
     for (const lease of [await leases.lock('x', { waitMs }), await leases.elect('x', { waitMs })]) {
       assert.equal([lease.held, store.isTaken], [true, true], `${waitMs} ms`)
     }

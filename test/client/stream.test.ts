@@ -7,7 +7,16 @@ import { RequestStream } from '../../src/client/connection/stream.ts'
 const test = suite('the request numbers behind a refused command')
 
 const ASSIGNED_SESSION = Uint8Array.of(1)
-const WRITE = { command: Uint8Array.of(0), reads: false, mode: LOG, order: 0, deadlineMs: 0, done() {}, fail() {} }
+const WRITE = {
+  command: Uint8Array.of(0),
+  reads: false,
+  mode: LOG,
+  order: 0,
+  deadlineMs: 0,
+  isAwaited: true,
+  done() {},
+  fail() {},
+}
 
 /** Returns a stream that has numbered three writes from 1, and has dropped the second. */
 function withGap(session: string | Uint8Array): RequestStream {

@@ -127,7 +127,7 @@ test('a removed user is disconnected; a user with changed roles is disconnected 
   await rejects(db.get('r/1'), 'forbidden')
   await removeUser(replica, 'eve')
   await until(() => localUsers(requestsOf(replicas.replica(2)))?.find('eve') === undefined, 'eve is gone')
-  await rejects(db.get('w/1'), 'timeout')
+  await rejects(db.get('w/1'), 'unauthorized')
   await db.close()
 })
 
@@ -163,9 +163,29 @@ test('clients with an old password do not keep out those with the new one', asyn
   const old = { user: 'kim', password: 'the old one', requestTimeoutMs: 4000 }
   const clients = await Promise.all([1, 2, 3, 4].map(() => connect(urls, old)))
   await isKnown('the new one')
-  await Promise.all(clients.map((client) => rejects(client.put('w/1', 'v'), 'timeout')))
+  await Promise.all(clients.map((client) => rejects(client.put('w/1', 'v'), 'unauthorized')))
   for (const url of urls) await (await connect(url, { user: 'kim', password: 'the new one' })).close()
   await Promise.all(clients.map((client) => client.close()))
+})
+
+test('a changed password or a lost role ends what is open, and is the cause of a lost lock', async () => {
+  const [admin, urls] = [replicas.replica(0), [0, 1, 2].map((id) => replicas.url(id))]
+  const changes = [
+    ['unauthorized', (user: string) => addUser(admin, user, 'watching', 'write')],
+    ['forbidden', (user: string) => addUser(admin, user, 'correct horse', 'read:r/')],
+  ] as const
+  for (const [user, change] of changes) {
+    await addUser(admin, user, 'correct horse', 'write')
+    await using db = await connect(urls, { user, password: 'correct horse', requestTimeoutMs: 2000 })
+    const errors: string[] = []
+    const lock = await db.lock(user, { ttlMs: 5000 })
+    const entry = await db.ephemeral(user, '', { ttlMs: 1000, onError: ({ code }) => errors.push(code) })
+    const open = [db.lock(user), Array.fromAsync(db.watch('w/')), Array.fromAsync(db.leaders(user))]
+    await Promise.all([...open.map((each) => rejects(each, user)), change(user)])
+    await until(() => !lock.held && errors.length > 0, 'the loss of the lock, and the report')
+    assert.equal([lock.signal.reason.cause.code, errors, entry.signal.aborted], [user, [user], false])
+    await rejects(db.get('w/1'), user)
+  }
 })
 
 test('a client with a user rejects a replica that does not know that user', async () => {

@@ -33,10 +33,6 @@ const WAITING_MS = 1000
 /** Timeout for releasing a lock that will soon expire anyway. */
 const RELEASE_TIMEOUT_MS = 1000
 
-/** Transient errors, after which acquiring the lock is retried. */
-const TRANSIENT_ERRORS: readonly ErrorCode[] = [ErrorCode.timeout, ErrorCode.notReady, ErrorCode.busy, ErrorCode.clock]
-const RETRY_MS = 1000
-
 /** The flags that `lock` and `elect` have in common. */
 type CommonFlags = Omit<typeof lock.flags, 'minHold'>
 type Take = (client: Client, name: string, options: LockOptions) => Promise<Lease>
@@ -71,8 +67,12 @@ async function runHolding(word: string, given: ParsedInput<CommonFlags>, take: T
     client = await clientOf(given)
     await command.ready()
     if (waitMs !== 0) waiting = setTimeout(() => printError(`${word}: waiting for ${name}`), WAITING_MS)
-    const lease = await acquireWithRetry(word, waitMs, asked.signal, (options) => {
-      return take(client as Client, name, { ...options, ttlMs, signal: asked.signal })
+    const onRetry = ({ message }: Error) => printError(`${word}: still waiting: ${message}`)
+    const lease = await take(client, name, {
+      ...(waitMs !== undefined && { waitMs }),
+      ttlMs,
+      signal: asked.signal,
+      onRetry,
     })
     clearTimeout(waiting)
     command.start(line, { ...process.env, [LOCK_TOKEN]: String(lease.token) }, untilKill(lease, ttlMs))
@@ -95,28 +95,6 @@ async function runHolding(word: string, given: ParsedInput<CommonFlags>, take: T
   // After Ctrl-C, a shell aborts its loop or script only if this process also dies from SIGINT.
   if (end === 'SIGINT' && process.pid !== 1) endBy(end)
   return BY_SIGNAL + constants.signals[end]
-}
-
-/** Acquires the lock, retrying on transient errors, so that a standby survives a cluster outage. */
-async function acquireWithRetry(
-  word: string,
-  waitMs: number | undefined,
-  signal: AbortSignal,
-  take: (options: LockOptions) => Promise<Lease>,
-): Promise<Lease> {
-  const endMs = performance.now() + (waitMs ?? Number.POSITIVE_INFINITY)
-  for (;;) {
-    const leftMs = Math.max(Math.ceil(endMs - performance.now()), 0)
-    try {
-      const lease = await take(waitMs === undefined ? {} : { waitMs: leftMs })
-      // The response may have arrived after the lease expired. Nothing has run under it yet, so retry.
-      if (lease.held) return lease
-    } catch (error) {
-      if (!TRANSIENT_ERRORS.includes((error as EpaxosError).code) || performance.now() + RETRY_MS >= endMs) throw error
-      printError(`${word}: still waiting: ${(error as EpaxosError).message}`)
-      await pause(RETRY_MS, undefined, { signal })
-    }
-  }
 }
 
 /** The time in ms after which the command must be killed, unless the lock is renewed. */

@@ -7,13 +7,22 @@ import { pairsOf, type Reply, ReplyReader } from '../../store/encoding/reply-rea
 
 /** The part of the client that collections use. */
 export interface Store {
-  execute(command: Uint8Array, options?: { readonly reads?: boolean; readonly maxAgeMs?: number }): Promise<Uint8Array>
+  execute(
+    command: Uint8Array,
+    options?: { readonly reads?: boolean; readonly maxAgeMs?: number; readonly pops?: boolean },
+  ): Promise<Uint8Array>
 }
+
+/** The commands whose result is the only copy of what they remove. */
+const POPS: readonly string[] = ['lpop', 'rpop', 'zpopmin']
 
 /**
  * Base class of the Redis data types; Redis clients see the same data. All strings are UTF-8. Each method is one atomic
  * command and rejects like the client's methods, or with code `wrong_type` if the key holds another type. If `pop` or
  * `shift` removes an element that is not UTF-8, it rejects with code `malformed`, and `cause` is the result with bytes.
+ *
+ * A `pop` or `shift` that may have run waits for its element, beyond the request timeout. After an abort or `close()`,
+ * it waits for at most one request timeout, and then rejects with outcome `unknown`.
  */
 export abstract class Collection {
   readonly #store: Store
@@ -40,7 +49,12 @@ export abstract class Collection {
   async #ask(name: string, args: readonly (Bytes | number)[], reads: boolean, maxAgeMs?: number): Promise<Reply> {
     const given = args.map((arg) => (typeof arg === 'number' ? numberText(arg) : arg))
     const command = built(() => dataCommand(name, [this.#key], given))
-    const { value } = done(await this.#store.execute(command, maxAgeMs === undefined ? { reads } : { reads, maxAgeMs }))
+    const { value } = done(
+      await this.#store.execute(
+        command,
+        maxAgeMs === undefined ? { reads, pops: POPS.includes(name) } : { reads, maxAgeMs },
+      ),
+    )
     try {
       return new ReplyReader(value, utf8).next()
     } catch (error) {

@@ -62,6 +62,8 @@ export interface EntriesPage {
 export interface ExecuteOptions extends ReadOptions {
   /** Declares the command read-only, and so safe to retry. */
   readonly reads?: boolean
+  /** @internal Declares that the result is the only copy of what the command removes. */
+  readonly pops?: boolean
 }
 
 /** Throws an `EpaxosError` with code `bad_command`. */

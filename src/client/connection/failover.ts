@@ -27,7 +27,7 @@ const SPECIFIC_ERRORS: readonly ErrorCode[] = ['unauthorized', 'configuration', 
 export interface FailoverOptions extends ConnectionOptions {
   /** Whether the client learns the URLs of replicas from other replicas. */
   readonly learn: boolean
-  /** How long its own cluster must be unreachable, in ms, before the client concludes that another has replaced it. */
+  /** How long the client tries, in ms, before it concludes that its credentials or its cluster have been replaced. */
   readonly requestTimeoutMs: number
 }
 
@@ -38,8 +38,12 @@ export interface FailoverHandlers {
   up(): void
   /** Called when the current replica is not ready, so that its pending requests will be slow. */
   notReady(connection: Connection): void
-  /** Called when no URL is reachable, and all given ones lead to another cluster, or after the timeout any has. */
-  foreign(): void
+  /**
+   * Called when waiting for a connection would not help, for one of two reasons:
+   * - `unauthorized`: most replicas have rejected the credentials for a whole request timeout.
+   * - `foreign_cluster`: no URL is reachable, and all given ones lead to another cluster, or after the timeout any has.
+   */
+  rejected(why: EpaxosError): void
 }
 
 /**
@@ -60,12 +64,14 @@ export class Failover {
   /** Connections that are no longer used but still have pending requests. */
   readonly #retired = new Set<Connection>()
   #order: string[]
-  /** Replicas that have rejected the user since the last successful connection. */
+  /** Replicas that have rejected the credentials since the last successful connection. */
   readonly #refusing = new Set<string>()
+  /** Null unless most replicas reject the credentials. It is final once one has done so again after `finalMs`. */
+  #refusal: { readonly error: EpaxosError; readonly finalMs: number; isFinal: boolean } | null = null
   /** Replicas tried since one last worked. */
   #tries = 0
   #dialling = false
-  /** Whether the current backoff started with no request waiting. */
+  /** Whether a new request ends the current backoff, which has started with none waiting. */
   #idles = false
   #closed = false
   #wake: () => void = () => {}
@@ -77,7 +83,7 @@ export class Failover {
   #failbackMs = FAILBACK_MS
   /** When `current` was connected, and whether that was a failback. */
   #since = { ms: 0, isFailback: false }
-  /** {@link Connection.otherMachine} of the latest connection. */
+  /** Whether the cluster of the latest connection runs a custom state machine instead of the key-value store. */
   otherMachine = false
   lastError: EpaxosError | null = null
 
@@ -115,8 +121,14 @@ export class Failover {
 
   /** Signals that a request is waiting for a connection. */
   want(): void {
-    if (this.#idles) this.#wake()
+    if (this.#refusal?.isFinal) this.#handlers.rejected(this.#refusal.error)
+    else if (this.#idles) this.#wake()
     else this.#dial()
+  }
+
+  /** Why the replicas turn this client away right now, even if that may still pass; null if they do not. */
+  get rejection(): EpaxosError | null {
+    return this.#refusal?.error ?? (this.#urls.allForeign ? foreignCluster() : null)
   }
 
   /** Resets the backoff after a successful request. */
@@ -171,7 +183,8 @@ export class Failover {
       await this.#try(url)
       this.#putLast(url)
       const isReplaced = this.#urls.allForeign || (this.#urls.hasMetForeign && this.#platform.now() >= endMs)
-      if (this.current === null && tried >= this.#order.length && isReplaced) this.#handlers.foreign()
+      if (this.current === null && tried >= this.#order.length && isReplaced) this.#handlers.rejected(foreignCluster())
+      else if (this.#refusal?.isFinal) this.#handlers.rejected(this.#refusal.error)
       // The cluster may return during the long pauses of an idle client, so a new request gets a whole round.
       if (!this.#handlers.wanted() && !this.#urls.allForeign) tried = 0
     }
@@ -183,17 +196,23 @@ export class Failover {
     this.#tries++
     try {
       const connection = await this.#connect(url)
-      this.#refusing.clear()
       if (this.#closed) connection.close()
       else this.#use(connection)
       return true
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       this.lastError = error
-      if (error.code === ErrorCode.unauthorized && this.#options.user !== undefined) this.#refusing.add(url)
+      if (error.code === ErrorCode.unauthorized) this.#onRefused(url, error)
       this.#urls.tried(url, error.code === ErrorCode.foreignCluster)
       return false
     }
+  }
+
+  #onRefused(url: string, error: EpaxosError): void {
+    if (this.#refusing.add(url).size <= this.#order.length / 2) return
+    const nowMs = this.#platform.now()
+    this.#refusal ??= { error, finalMs: nowMs + this.#timeoutMs, isFinal: false }
+    this.#refusal.isFinal = nowMs >= this.#refusal.finalMs
   }
 
   async #connect(url: string): Promise<Connection> {
@@ -204,6 +223,8 @@ export class Failover {
 
   #use(connection: Connection, isFailback = false): void {
     this.current = connection
+    this.#refusing.clear()
+    this.#refusal = null
     this.#since = { ms: this.#platform.now(), isFailback }
     this.clusterId = connection.clusterId
     this.otherMachine = connection.otherMachine
@@ -261,18 +282,21 @@ export class Failover {
     this.#order = this.#urls.refreshed(this.#order)
   }
 
-  /** No pause within the first round. */
+  /** Waits before the next attempt to connect, unless a replica has not been tried yet. */
   async #pause(): Promise<void> {
     const rounds = Math.floor(this.#tries / this.#order.length)
     if (rounds === 0) return
     const isWanted = this.#handlers.wanted()
-    const isRefused = this.#refusing.size > this.#order.length / 2
-    this.#idles = !isWanted && !isRefused
-    const longest = isRefused
-      ? REFUSED_PAUSE_MS
-      : Math.min(FIRST_PAUSE_MS * 2 ** rounds, isWanted ? MAX_PAUSE_MS : MAX_IDLE_PAUSE_MS)
+    const refusal = this.#refusal
+    this.#idles = !isWanted && (refusal === null || this.#options.user === undefined)
+    const jitter = 0.5 + 0.5 * this.#platform.random()
+    let pauseMs = jitter * Math.min(FIRST_PAUSE_MS * 2 ** rounds, this.#idles ? MAX_IDLE_PAUSE_MS : MAX_PAUSE_MS)
+    if (refusal !== null && this.#options.user !== undefined) {
+      const untilFinalMs = refusal.isFinal ? Number.POSITIVE_INFINITY : refusal.finalMs - this.#platform.now()
+      pauseMs = Math.max(pauseMs, Math.min(jitter * REFUSED_PAUSE_MS, Math.ceil(untilFinalMs) + 1))
+    }
     await new Promise<void>((resolve) => {
-      const timer = this.#platform.after(longest * (0.5 + 0.5 * this.#platform.random()), resolve)
+      const timer = this.#platform.after(pauseMs, resolve)
       // An idle client must not keep the process alive.
       if (!isWanted) timer.unref()
       this.#wake = () => {
@@ -282,4 +306,8 @@ export class Failover {
     })
     this.#idles = false
   }
+}
+
+function foreignCluster(): EpaxosError {
+  return new EpaxosError(ErrorCode.foreignCluster, 'the reachable URLs now lead to a different cluster')
 }

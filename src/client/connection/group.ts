@@ -1,25 +1,29 @@
 import type { Signals } from '../../consensus/base/abort.ts'
 import type { Consistency } from '../../consensus/codec/client-messages.ts'
 import { encodeGroup, MAX_GROUP_COMMANDS } from '../../consensus/execution/groups.ts'
-import { errorOf, ResultReader } from '../../consensus/execution/results.ts'
+import { errorOf, ResultReader, Status } from '../../consensus/execution/results.ts'
 import { type CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Connection } from './connection.ts'
+import { TransientError } from './retries.ts'
 
 /** The consistency mode of a command, with the token of a `min` read. */
 export interface RequestMode {
   readonly consistency: Consistency
   readonly min: string
-  /** The bound of a linearizable read: see `ReadOptions.maxAgeMs`. */
+  /** Lets a linearizable read miss the writes that were acknowledged within this many ms before it. */
   readonly maxAgeMs?: number
-  /** Marks a read that the caller has not vouched for. If it has a bound and does write, it must be refused. */
+  /** Marks a read that the caller has not declared read-only. If it has `maxAgeMs` and writes, it must be refused. */
   readonly mayWrite?: boolean
-  /** Marks a query (`Queries` in execution/machine.ts). Queries never share a group with other commands. */
+  /** Marks a query, such as a page of keys. Queries never share a group with other commands. */
   readonly query?: true
-  /** Marks a transaction. It may need the log, and would take the reads of one key in its group along. */
+  /** Marks a read of several keys. It may need the log, which would also slow the single reads of its group. */
   readonly transaction?: true
 }
 
 export const LOG: RequestMode = { consistency: 'log', min: '' }
+
+/** The mode of a write whose result is the only copy of what it removes. Once it may have run, its caller waits. */
+export const POP: RequestMode = { ...LOG }
 
 /** One command, and its caller. */
 export interface PendingCommand {
@@ -32,6 +36,10 @@ export interface PendingCommand {
   readonly order: number
   readonly deadlineMs: number
   readonly signals?: Signals
+  /** Whether a caller waits for the result. A command that may have run is still retried after its call has failed. */
+  isAwaited: boolean
+  /** When the caller of a {@link POP} stops waiting, after an abort or a close. Until then there is no limit. */
+  endMs?: number
   /** Called with the result as a view that is valid until this returns. */
   readonly done: (result: Uint8Array) => void
   readonly fail: (error: CommandError) => void
@@ -42,7 +50,7 @@ export class RequestGroup {
   /** All entries have the same consistency mode. */
   readonly entries: readonly PendingCommand[]
   readonly mode: RequestMode
-  /** Null for a group outside the stream of a session. */
+  /** Null if the commands have no request numbers, so that a retry would apply a write again. */
   readonly session: string | Uint8Array | null
   /** The request number of the first command, if there is a session. */
   first: number
@@ -53,8 +61,9 @@ export class RequestGroup {
   /** The connection on which the group is in flight. */
   connection: Connection | null = null
   sentMs = 0
-  /** The position of its last attempt among all attempts of its stream, and whether the replica deferred that one. */
+  /** The position of its last attempt among all attempts of its session. */
   attempt = 0
+  /** Whether the replica has put off that attempt, because an earlier request number had not run yet. */
   isDeferred = false
   /** Whether a replica received the group and may have applied it. */
   mayBeApplied = false
@@ -62,7 +71,7 @@ export class RequestGroup {
   lateAt: Connection | null = null
   /** Why the group was last refused. */
   refusal: { readonly code: ErrorCode; readonly message: string } | null = null
-  /** Whether it has a bound, and is not yet known to only read. */
+  /** Whether it has `maxAgeMs`, and is not yet known to only read. */
   mayWrite: boolean
   settled = false
 
@@ -78,7 +87,7 @@ export class RequestGroup {
     this.first = first
     const commands = entries.map(({ command }) => command)
     this.bytes = bytes ?? encodeGroup(commands, session === null ? undefined : { session, first, acknowledged: 0 })
-    // They were issued at about the same time.
+    // The first command stands for all, which were called at about the same time.
     const [{ mode, order, deadlineMs }] = entries as readonly [PendingCommand]
     this.mode = mode
     this.mayWrite = mode.maxAgeMs !== undefined && entries.some((entry) => entry.mode.mayWrite)
@@ -89,6 +98,11 @@ export class RequestGroup {
   /** The request number after that of the last command. */
   get end(): number {
     return this.first + this.entries.length
+  }
+
+  /** Whether the group is in flight, or an earlier attempt may have been applied. */
+  get mayHaveRun(): boolean {
+    return this.mayBeApplied || this.connection !== null
   }
 
   get writes(): boolean {
@@ -148,7 +162,6 @@ export function* inGroups(entries: readonly PendingCommand[]): Iterable<readonly
   if (first < entries.length) yield first === 0 ? entries : entries.slice(first)
 }
 
-/** Partitions commands by consistency mode. */
 export function byConsistency(entries: readonly PendingCommand[]): Iterable<readonly PendingCommand[]> {
   const found = new Map<string, PendingCommand[]>()
   for (const entry of entries) {
@@ -176,9 +189,17 @@ export function readerOf(results: Uint8Array, count: number): ResultReader | Epa
 /**
  * Completes a command with the reader's current result.
  * @param mayHaveBeenApplied whether an earlier attempt may have been applied
+ * @param renewsSession whether the client replaces a session that has expired
  */
-export function complete(entry: PendingCommand, { status, result }: ResultReader, mayHaveBeenApplied: boolean): void {
+export function complete(
+  entry: PendingCommand,
+  { status, result }: ResultReader,
+  mayHaveBeenApplied: boolean,
+  renewsSession: boolean,
+): void {
   const error = errorOf(status, { onlyReads: entry.reads, once: !mayHaveBeenApplied, result })
   if (error === null) entry.done(result)
+  else if (status === Status.expired && renewsSession)
+    entry.fail(new TransientError(error.code, error.outcome, error.message))
   else entry.fail(error)
 }

@@ -15,11 +15,13 @@ import {
   inGroups,
   LOG,
   type PendingCommand,
+  POP,
   RequestGroup,
   type RequestMode,
   readerOf,
 } from './group.ts'
 import type { Platform } from './platform.ts'
+import { clientClosed, TransientError } from './retries.ts'
 import { RequestStream } from './stream.ts'
 import { Tokens } from './tokens.ts'
 import type { ReplicaUrls } from './urls.ts'
@@ -27,16 +29,13 @@ import type { ReplicaUrls } from './urls.ts'
 /** A generous bound on the group header, the session and the command's length field. */
 const GROUP_HEADROOM_BYTES = 256
 
-/**
- * The in-flight limit: half of what a replica accepts from one client (client-websockets.ts), so that it never refuses
- * a command for that reason.
- */
+/** Half of what a replica accepts in flight from one client, so that it never refuses a command for that reason. */
 const MAX_IN_FLIGHT_BYTES = 8 << 20
 
 /** The limit of the send queue; further commands are refused. */
 const MAX_WAITING_BYTES = 64 << 20
 
-/** Half of how far a replica lets request numbers be beyond the acknowledged one (session.ts). */
+/** The most request numbers that may be unacknowledged: half of what a replica permits. */
 const MAX_WINDOW = 1 << 19
 
 const NO_COMMAND = new Uint8Array(0)
@@ -63,6 +62,18 @@ interface Reason {
 
 function byOrder(a: { readonly order: number }, b: { readonly order: number }): number {
   return a.order - b.order
+}
+
+/** The error of a command that gets no result. A pop may have outlasted its signal, which is then the cause. */
+function failureOf(
+  entry: PendingCommand,
+  mayHaveRun: boolean,
+  reason: Reason,
+  Kind: typeof CommandError,
+): CommandError {
+  const outcome = mayHaveRun && !entry.reads ? 'unknown' : 'refused'
+  const aborted = entry.mode === POP ? firstAborted(entry.signals ?? NO_SIGNALS) : undefined
+  return aborted === undefined ? new Kind(reason.code, outcome, reason.message) : abortedBy(aborted, outcome)
 }
 
 /**
@@ -93,8 +104,9 @@ export class Pipeline {
   #pausing = false
   readonly #holds: WriteHolds
   readonly #order = new ReadOrder()
-  /** The number of turns so far, and whether {@link #logged} ends with reads that were moved from earlier ones. */
+  /** The number of turns so far. */
   #turn = 0
+  /** Whether {@link #logged} ends with reads of earlier turns, which a later write has moved into the log. */
   #hasMoved = false
   /** All groups that are not settled, and their size. */
   readonly #open = new Set<RequestGroup>()
@@ -110,7 +122,7 @@ export class Pipeline {
   #held: PendingCommand[] = []
   #opening = false
   #closing: Promise<void> | null = null
-  #drained: () => void = () => {}
+  #drained: (() => void) | null = null
   /** Why nothing can be sent any more; see {@link abandon}. */
   #abandoned: Reason | null = null
 
@@ -125,7 +137,7 @@ export class Pipeline {
       wanted: () => this.#open.size > 0,
       up: () => this.#pump(),
       notReady: (connection) => this.#onNotReady(connection),
-      foreign: () => this.#onForeign(),
+      rejected: (why) => this.#onRejected(why),
     })
   }
 
@@ -167,7 +179,7 @@ export class Pipeline {
     })
   }
 
-  /** Keeps the moved reads of earlier turns out of the group of a write, with which they would be refused. */
+  /** Gives the reads of earlier turns their own group, because a cluster that refuses writes refuses a whole group. */
   #flushMoved(): void {
     if (this.#hasMoved) this.#flushLogged()
     this.#hasMoved = false
@@ -184,6 +196,7 @@ export class Pipeline {
     return new Promise<Result>((resolve, reject) => {
       const stopListening = signals.length === 0 ? null : onAbort(signals, this.#abort)
       const fail = (error: CommandError) => {
+        entry.isAwaited = false
         stopListening?.()
         reject(error)
       }
@@ -196,13 +209,17 @@ export class Pipeline {
         }
       }
       const batch = mode.consistency === 'log' ? this.#logged : this.#reads
-      batch.push({ command, reads, mode, order: this.#called++, deadlineMs, signals, done, fail })
+      const entry = { command, reads, mode, order: this.#called++, deadlineMs, signals, isAwaited: true, done, fail }
+      batch.push(entry)
       this.#batchedBytes += command.length
       this.#flushSoon()
     })
   }
 
-  /** See `HoldWrites`. */
+  /**
+   * Makes later writes wait for the start of a watch, for a limited time. The returned function ends the wait, and
+   * returns whether all of them have waited until then.
+   */
   holdWrites(): () => boolean {
     const release = this.#holds.add(this.#called)
     return () => {
@@ -216,7 +233,7 @@ export class Pipeline {
     return this.#tokens.token
   }
 
-  /** Waits for everything in flight, ends the session, and closes the connection. */
+  /** Waits for the calls that have neither ended nor been aborted, ends the session, and closes the connection. */
   close(): Promise<void> {
     this.#closing ??= this.#close()
     return this.#closing
@@ -231,7 +248,8 @@ export class Pipeline {
   /**
    * Fails the commands of an aborted signal. Those that certainly have not run are withdrawn, like refused ones. The
    * others keep their request numbers and are retried as usual, so that later writes still take effect after them.
-   * Withdrawing one would change the bytes under a number that a replica may know.
+   * Withdrawing one would change the bytes under a number that a replica may know. A pop that may have run does not
+   * fail yet, because its element would be lost.
    */
   readonly #abort = (signal: AbortSignal): void => {
     const isAborted = ({ signals }: PendingCommand) => signals?.includes(signal) === true
@@ -247,13 +265,20 @@ export class Pipeline {
     this.#batchedBytes = [...this.#logged, ...this.#reads].reduce((sum, { command }) => sum + command.length, 0)
     for (const group of [...this.#open]) {
       const aborted = group.entries.filter(isAborted)
-      const mayHaveRun = group.mayBeApplied || group.connection !== null
+      const { mayHaveRun } = group
       if (aborted.length > 0 && !mayHaveRun) this.#replace(group, group.without(isAborted))
-      for (const { reads, fail } of aborted) fail(abortedBy(signal, mayHaveRun && !reads ? 'unknown' : 'refused'))
+      for (const entry of aborted) {
+        if (mayHaveRun && entry.mode === POP) this.#limitWait(entry)
+        else entry.fail(abortedBy(signal, mayHaveRun && !entry.reads ? 'unknown' : 'refused'))
+      }
     }
     this.#waiting = this.#waiting.filter(({ settled }) => !settled)
     // Not at once: other listeners of the signal may abort more commands, which must not be sent first.
     this.#flushSoon()
+  }
+
+  #limitWait(pop: PendingCommand): void {
+    pop.endMs ??= this.#platform.now() + this.#options.requestTimeoutMs
   }
 
   #flushSoon(): void {
@@ -263,13 +288,23 @@ export class Pipeline {
   }
 
   async #close(): Promise<void> {
-    if (this.#open.size > 0 || this.#flushing) {
+    const entries = [this.#logged, this.#held, ...[...this.#open].map(({ entries }) => entries)].flat()
+    for (const entry of entries) if (entry.mode === POP) this.#limitWait(entry)
+    if (!this.#isDrained) {
       await new Promise<void>((resolve) => {
         this.#drained = resolve
       })
     }
+    this.#giveUp(() => true, clientClosed)
     await this.#expire()
     this.failover.close()
+  }
+
+  /** Whether no caller waits for a result. */
+  get #isDrained(): boolean {
+    if (this.#flushing || this.#logged.length + this.#held.length > 0) return false
+    for (const { entries } of this.#open) if (entries.some(({ isAwaited }) => isAwaited)) return false
+    return true
   }
 
   #refusalOf(command: Uint8Array, signals: Signals): CommandError | null {
@@ -277,7 +312,7 @@ export class Pipeline {
     if (aborted !== undefined) return abortedBy(aborted, 'refused')
     const refused = (code: ErrorCode, message: string) => new CommandError(code, 'refused', message)
     if (this.#abandoned !== null) return refused(this.#abandoned.code, this.#abandoned.message)
-    if (this.#closing !== null) return refused(ErrorCode.closed, 'the client is closed')
+    if (this.#closing !== null) return clientClosed()
     const max = MAX_GROUP_BYTES - GROUP_HEADROOM_BYTES
     if (command.length > max) return refused(ErrorCode.tooLarge, `command too large: the limit is ${max} bytes`)
     const waitingBytes = this.#openBytes - (this.failover.current?.outstandingBytes ?? 0)
@@ -333,6 +368,7 @@ export class Pipeline {
       mode: LOG,
       order,
       deadlineMs,
+      isAwaited: false,
       done: (name) => {
         this.#stream = new RequestStream(name.slice(), 1)
         this.#release(this.#held, () => false)
@@ -404,7 +440,7 @@ export class Pipeline {
     return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
   }
 
-  /** Whether the group must wait for the start of a watch. The ticks notice when it has waited long enough. */
+  /** Whether the group must wait for the start of a watch. Each tick asks again, so it needs no timer. */
   #isHeld(group: RequestGroup): boolean {
     return group.writes && !this.#holds.admit((group.entries.at(-1) as PendingCommand).order)
   }
@@ -455,7 +491,7 @@ export class Pipeline {
       if (status === Status.deferred || (status === Status.expired && mayRenew)) break
       if (this.#retriesAlone(group, entry, status)) parts.push(group.part(count, count + 1, true))
       else if (status === Status.expired && entry.reads && group.session !== null) this.#wait(new RequestGroup([entry]))
-      else complete(entry, reader, mayBeRetry)
+      else complete(entry, reader, mayBeRetry, this.#options.session === true)
     }
     if (count > 0) {
       this.failover.resetBackoff()
@@ -516,7 +552,7 @@ export class Pipeline {
     this.#settle(group)
     const reads = group.entries.filter((entry) => entry.reads)
     if (reads.length > 0) this.#wait(new RequestGroup(reads))
-    for (const entry of group.entries) if (!entry.reads) entry.fail(new CommandError(code, 'unknown', message))
+    for (const entry of group.entries) if (!entry.reads) entry.fail(new TransientError(code, 'unknown', message))
   }
 
   /** With a session, pending requests are retried elsewhere immediately; without one, they may still complete. */
@@ -525,27 +561,40 @@ export class Pipeline {
     else connection.close()
   }
 
-  /** Fails the queued commands: the reachable replicas belong to another cluster, so waiting would not help. */
-  #onForeign(): void {
-    const message = 'the reachable URLs now lead to a different cluster'
-    this.#giveUp(
-      ({ connection }) => connection === null,
-      () => ({ code: ErrorCode.foreignCluster, message }),
-    )
+  /** Fails the queued commands, because no replica will accept a connection. */
+  #onRejected(why: Reason): void {
+    const isQueued = ({ connection }: RequestGroup) => connection === null
+    // Giving up sends what remains, which asks for a connection, and so leads here again.
+    if ([...this.#open].some(isQueued)) this.#giveUp(isQueued, () => why)
   }
 
   #tick(): void {
     const nowMs = this.#platform.now()
     this.#giveUp(
-      ({ deadlineMs }) => deadlineMs <= nowMs,
+      (group) => group.deadlineMs <= nowMs && !this.#keepsForPop(group, nowMs),
       (group) => this.#timeoutReason(group),
+      TransientError,
     )
   }
 
+  /**
+   * Whether a group stays beyond its deadline, because it may have run a pop whose caller still waits. It is then
+   * retried unchanged, so that its session returns the element. This fails the other calls of such a group.
+   */
+  #keepsForPop(group: RequestGroup, nowMs: number): boolean {
+    const waits = ({ mode, endMs = Number.POSITIVE_INFINITY }: PendingCommand) => mode === POP && nowMs < endMs
+    if (!group.mayHaveRun || !group.entries.some(waits)) return false
+    for (const entry of group.entries) {
+      if (entry.isAwaited && !waits(entry))
+        entry.fail(failureOf(entry, true, this.#timeoutReason(group), TransientError))
+    }
+    return true
+  }
+
   /** Fails the matching groups and frees their queue space, whether or not there is a connection. */
-  #giveUp(isLost: (group: RequestGroup) => boolean, why: (group: RequestGroup) => Reason): void {
+  #giveUp(isLost: (group: RequestGroup) => boolean, why: (group: RequestGroup) => Reason, Kind = CommandError): void {
     const lost = [...this.#open].filter(isLost)
-    for (const group of lost) this.#fail(group, why(group))
+    for (const group of lost) this.#fail(group, why(group), Kind)
     if (lost.length > 0) this.#waiting = this.#waiting.filter(({ settled }) => !settled)
     this.#advance()
   }
@@ -559,15 +608,15 @@ export class Pipeline {
   #advance(): void {
     if (this.#logged.length > 0 && !this.#flushing) this.#flushLogged()
     this.#pump()
-    if (this.#open.size === 0 && !this.#flushing) this.#drained()
+    if (this.#drained !== null && this.#isDrained) this.#drained()
   }
 
   #timeoutReason(group: RequestGroup): Reason {
     const { requestTimeoutMs } = this.#options
-    const { refusal, connection, mayBeApplied } = group
-    if (connection !== null || mayBeApplied) {
-      return { code: ErrorCode.timeout, message: `no response within ${requestTimeoutMs} ms` }
-    }
+    const { refusal, mayHaveRun } = group
+    const { rejection } = this.failover
+    if (rejection?.code === ErrorCode.unauthorized) return rejection
+    if (mayHaveRun) return { code: ErrorCode.timeout, message: `no response within ${requestTimeoutMs} ms` }
     if (refusal !== null) return refusal
     if (this.#congestion.busy)
       return { code: ErrorCode.busy, message: `not sent within ${requestTimeoutMs} ms: replicas are busy` }
@@ -575,28 +624,28 @@ export class Pipeline {
     return { code: ErrorCode.timeout, message: `not sent within ${requestTimeoutMs} ms: ${why}` }
   }
 
-  /** Fails all commands of a group. */
-  #fail(group: RequestGroup, { code, message }: Reason): void {
-    const mayBeApplied = group.mayBeApplied || group.connection !== null
-    if (mayBeApplied) this.#streamOf(group)?.markUsed(group.end)
+  #fail(group: RequestGroup, reason: Reason, Kind = CommandError): void {
+    const { mayHaveRun } = group
+    if (mayHaveRun) this.#streamOf(group)?.markUsed(group.end)
     this.#replace(group, [])
-    for (const entry of group.entries) {
-      entry.fail(new CommandError(code, mayBeApplied && !entry.reads ? 'unknown' : 'refused', message))
-    }
+    for (const entry of group.entries) entry.fail(failureOf(entry, mayHaveRun, reason, Kind))
   }
 
   #streamOf({ session }: RequestGroup): RequestStream | null {
     return session === null ? null : this.#stream
   }
 
-  /** Queues the group again, or settles it and queues some of its parts. See `RequestStream.replace`. */
+  /**
+   * Queues the group again, or settles it and queues some of its parts.
+   * @param hasRun whether the group has used all its request numbers, so that those in flight behind it can run
+   */
   #replace(group: RequestGroup, parts: readonly RequestGroup[], hasRun = false): void {
     this.#streamOf(group)?.replace(group, parts, hasRun)
     for (const part of parts) this.#wait(part)
     if (parts[0] !== group) this.#settle(group)
   }
 
-  /** Marks the group as settled. The caller completes its commands. */
+  /** The caller must complete the commands of the group. */
   #settle(group: RequestGroup): void {
     group.settled = true
     this.#open.delete(group)

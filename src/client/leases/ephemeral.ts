@@ -1,13 +1,16 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
+import { abortedBy, firstAborted, type Signals } from '../../consensus/base/abort.ts'
 import type { Runtime } from '../../consensus/base/runtime.ts'
 import { equalBytes } from '../../core/base/bytes.ts'
-import { type CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { type CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { utf8 } from '../../store/encoding/calls.ts'
 import { failureOf, ResultOutcome, readTransactionResult } from '../../store/encoding/command-results.ts'
 import { type Condition, type Operation, putCommand, sequenceCommand } from '../../store/encoding/commands.ts'
 import { expireCommand } from '../../store/encoding/string-commands.ts'
+import { clientClosed, isTransient, retrying } from '../connection/retries.ts'
 import { Elapsed, free, type LeaseKeys, type LeaseStore, MAX_TTL_MS, taking } from './lease.ts'
+import { Ownership } from './ownership.ts'
 import { keepRenewing } from './renewals.ts'
 
 export interface EphemeralOptions {
@@ -18,17 +21,22 @@ export interface EphemeralOptions {
   readonly ttlMs?: number
   /** Called each time that the key was missing, as after an outage, and has been put back. */
   readonly onRestored?: () => void
+  /**
+   * Called when renewals begin to fail for a reason that will not pass by itself, such as `unauthorized`, `forbidden`
+   * or `foreign_cluster`. The key then expires. The client keeps trying, and puts it back once the cause is removed.
+   */
+  readonly onError?: (error: CommandError) => void
 }
 
-/** What an {@link Ephemeral} is made of. */
 export interface Registration extends Required<EphemeralOptions> {
   readonly store: LeaseStore
   readonly runtime: Runtime
   readonly key: string
   readonly value: Uint8Array
   /**
-   * The holder has the id of the owner. The token outlasts it, so that after an outage only the latest owner puts the
-   * key back. A token without a holder may be deleted as unused, so after an earlier owner the holder lasts a day.
+   * The keys that record the owner. `holder` has its id, and expires. `token` counts the owners and does not expire, so
+   * that after an outage only the latest owner puts the key back. Replicas may delete a token that has no holder, so if
+   * there was an earlier owner, `holder` lasts a day.
    */
   readonly keys: LeaseKeys
   readonly id: string
@@ -38,31 +46,46 @@ export interface Registration extends Required<EphemeralOptions> {
 export class Ephemeral {
   readonly key: string
   /**
-   * Aborts with an `EpaxosError` of code `lost` when this client notices that the key has a newer owner or another
-   * value, or when the client is closed. The key is then no longer renewed. An outage does not abort it.
+   * Aborts when the key is no longer this client's, which an outage does not cause. The reason is an `EpaxosError`:
+   * with code `released` as soon as {@link release} is called, or `lost` when this client notices that the key has a
+   * newer owner or another value, or when the client is closed.
    */
   readonly signal: AbortSignal
   readonly #registration: Registration
-  readonly #ended: () => void
-  readonly #loss = new AbortController()
+  readonly #ownership: Ownership
   #token = 0
-  /** The value of the holder key: the id, followed by the token once the key of the token is missing. */
+  /** The value of the holder key: the id, followed by the token if a replica has deleted the token key. */
   #holder: string
   #holderTtlMs = MAX_TTL_MS
   #isMissing = false
-  #released: Promise<void> | null = null
+  /** The code that was last passed to `onError`; null once a renewal has succeeded. */
+  #reported: ErrorCode | null = null
   #stopRenewals = () => {}
 
-  constructor(registration: Registration, ended: () => void) {
+  constructor(registration: Registration, ended: (cleanup: Promise<void>) => void) {
     this.key = registration.key
-    this.signal = this.#loss.signal
+    this.#ownership = new Ownership(registration.runtime, registration.key, () => this.#end(), ended)
+    this.signal = this.#ownership.signal
     this.#registration = registration
-    this.#ended = ended
     this.#holder = registration.id
   }
 
-  /** @internal Puts the key through `view`, whose signals abort only this call. */
-  async start(view: LeaseStore): Promise<void> {
+  /** @internal Puts the key, also after an outage. The signals abort only this call. */
+  async start(signals: Signals): Promise<void> {
+    const { store, runtime } = this.#registration
+    const view = signals.reduce((view, signal) => view.withSignal(signal), store)
+    try {
+      await retrying(runtime, [...signals, this.signal], () => this.#take(view))
+    } catch (error) {
+      const aborted = firstAborted(signals)
+      const why = aborted === undefined ? (this.signal.aborted ? clientClosed() : error) : abortedBy(aborted, 'unknown')
+      // The key may have been put.
+      void this.release()
+      throw why
+    }
+  }
+
+  async #take(view: LeaseStore): Promise<void> {
     const { runtime, keys, id, ttlMs } = this.#registration
     const since = new Elapsed(runtime)
     const { succeeded: isFirstOwner, results } = await view.transaction({
@@ -72,13 +95,27 @@ export class Ephemeral {
     })
     if (isFirstOwner) this.#holderTtlMs = ttlMs
     this.#token = (results[0] as { number: number }).number
-    if (this.#released === null) this.#stopRenewals = keepRenewing(runtime, ttlMs, since.ms, () => this.#renew())
+    if (!this.#ownership.isMine) return
+    this.#stopRenewals = keepRenewing(
+      runtime,
+      ttlMs,
+      since.ms,
+      () => this.#renew(),
+      (error) => this.#report(error),
+    )
+  }
+
+  #report(error: CommandError | null): void {
+    if (error === null) this.#reported = null
+    else if (error.code !== this.#reported && !isTransient(error)) {
+      this.#reported = error.code
+      this.#registration.onError(error)
+    }
   }
 
   /** Deletes the key, unless it has a newer owner. If no replica responds, the key expires after its TTL. */
   release(): Promise<void> {
-    this.#released ??= this.#end()
-    return this.#released
+    return this.#ownership.release(this.#registration.ttlMs)
   }
 
   /** For `await using`. */
@@ -86,11 +123,9 @@ export class Ephemeral {
     return this.release()
   }
 
-  /** @internal Releases the key, and aborts {@link signal}. */
+  /** @internal Releases the key as lost, because the application may still rely on it. */
   lose(why: string): void {
-    if (this.#released !== null) return
-    void this.release()
-    this.#loss.abort(new EpaxosError(ErrorCode.lost, `${this.key} ${why}`))
+    this.#ownership.lose(why, this.#registration.ttlMs)
   }
 
   get #put(): Operation {
@@ -106,13 +141,13 @@ export class Ephemeral {
   async #renew(): Promise<void> {
     const { store, keys, key, ttlMs, onRestored } = this.#registration
     const holding = putCommand(keys.holder, this.#holder, this.#holderTtlMs)
-    // In a sequence, a new TTL of a key that has one wakes no watch.
+    // This is no transaction, because watches would report each renewal. They ignore a TTL that a sequence extends.
     const renewal = [holding, expireCommand(key, { inMs: ttlMs }, 'some')]
     const { outcome, results } = readTransactionResult(await store.execute(sequenceCommand(renewal, this.#isMine)))
     const failure = failureOf(outcome)
     if (failure !== null) throw failure
     const isRenewed = results[1]?.outcome === ResultOutcome.done
-    if (!(isRenewed || (await this.#restore())) || !this.#isMissing || this.#released !== null) return
+    if (!(isRenewed || (await this.#restore())) || !this.#isMissing || !this.#ownership.isMine) return
     this.#isMissing = false
     // An exception of the application must not count as a failed renewal.
     queueMicrotask(onRestored)
@@ -133,7 +168,7 @@ export class Ephemeral {
     const isLatest = holder ? owner === id || isOverruled : !token || Number(utf8(token)) === this.#token
     const isReplaced = present && !isOverruled && !equalBytes(present, 0, present.length, value, 0, value.length)
     if (read === null || !isLatest || isReplaced) this.lose('was taken over')
-    if (this.#released !== null) return false
+    if (!this.#ownership.isMine) return false
     this.#isMissing ||= present === null || isOverruled
     if (!token) this.#holder = `${id} ${this.#token}`
     const { succeeded } = await store.transaction({
@@ -146,7 +181,6 @@ export class Ephemeral {
   async #end(): Promise<void> {
     const { store, keys, key } = this.#registration
     this.#stopRenewals()
-    this.#ended()
     const deleting = store.transaction({ if: this.#isMine, then: [{ delete: key }] }).catch(() => {})
     await Promise.all([deleting, free(store, keys.holder, this.#holder)])
   }

@@ -3,10 +3,11 @@
 import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
 import { built } from '../../consensus/execution/arguments.ts'
 import type { Watch } from '../../consensus/execution/watch.ts'
-import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { type CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { TransactionResponse } from '../../store/encoding/calls.ts'
-import type { Operation, Transaction } from '../../store/encoding/commands.ts'
+import type { Condition, Operation, Transaction } from '../../store/encoding/commands.ts'
 import type { EntriesPage, KeysOptions, ReadOptions } from '../calls/reads.ts'
+import { Ownership } from './ownership.ts'
 import { keepRenewing } from './renewals.ts'
 
 /**
@@ -43,23 +44,23 @@ export interface LeaseStore {
   expire(key: string, ttlMs: number): Promise<boolean>
   entryPages(options: KeysOptions): AsyncIterable<EntriesPage>
   transaction(transaction: Transaction): Promise<TransactionResponse>
-  /** Reads the keys at one moment, like a `min` read. */
+  /** Reads the keys at one moment from one replica, which has at least all that this client has written or read. */
   peek(keys: readonly string[]): Promise<TransactionResponse>
-  /** Starts when it is iterated, so that no write waits for it, such as the renewal of another lock. */
+  /** A watch that starts only when it is iterated. Any other would delay this client's writes, such as renewals. */
   watchLazily(prefix: string): Watch
+  withSignal(signal: AbortSignal): LeaseStore
+  /** Why the replicas turn this client away right now; null if they do not. */
+  rejection(): EpaxosError | null
 }
 
 /** A key may expire this much early, because the replicas' clocks differ. */
 const EARLY_MS = 200
 
 /**
- * The lease assumes that the clock of this client is slower than the agreed time by at most this fraction: a time
- * daemon may slew it by 10 %, which the client cannot detect, and it drifts by 0.1 % (docs/consistency.md, Locks).
+ * The lease assumes that the clock of this client is slower than the cluster's by at most this fraction: a time
+ * daemon may slew it by 10 %, which the client cannot detect, and it drifts by 0.1 %.
  */
 const DRIFT = 0.101
-
-/** One release in this many is no handover: a client of 0.7.0 whose entry has expired can only take a free lock. */
-const FREED_EVERY = 16
 
 export const MAX_TTL_MS = 86_400_000
 
@@ -69,7 +70,7 @@ export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
   return {
     /** The current holder. The key does not exist while the lock is free. */
     holder: `${prefix}holder`,
-    /** The last fencing token. While there is no holder, a replica may fold it into the token floor. */
+    /** The last fencing token. While there is no holder, a replica may delete it; later tokens are still higher. */
     token: `${prefix}token`,
     /** The id of the last waiter in the queue. */
     last: `${prefix}last`,
@@ -77,7 +78,7 @@ export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
     waiting: (id: string) => `${prefix}${id}`,
     /** Counts the waiters that have joined. It exists at least while one of them waits. */
     tickets: `${prefix}tickets`,
-    /** The count at which this waiter joined. No key is longer than an entry, so the id loses a character. */
+    /** The count at which this waiter joined. The id loses a character, so that this key fits if `waiting` does. */
     ticket: (id: string) => `${prefix}#${id.slice(1)}`,
     /** The id and the TTL of a waiter that accepts a handover from this client. */
     next: (id: string) => `${prefix}>${id.slice(1)}`,
@@ -105,9 +106,9 @@ export interface Claim {
 
 export interface Acquisition {
   readonly token: number
-  /** Started before the TTL of the holder key. */
+  /** A stopwatch that was started no later than the TTL of the holder key. */
   readonly since: Elapsed
-  /** The value of this client's key `next` when it acquired the lock; empty for none. */
+  /** The id and the TTL of the waiter that had asked this client for a handover by then; empty for none. */
   readonly next: string
 }
 
@@ -133,47 +134,62 @@ export class Lease {
    */
   readonly token: number
   /**
-   * Aborts when the lock is lost, with an `EpaxosError` of code `lost`. Reading `aborted` checks the clock, so it is
-   * accurate even right after a process pause.
+   * The conditions under which this lease still holds, for the `if` of a transaction. They fail once the lock has
+   * expired or was released, even if no other client has acquired it.
+   */
+  readonly fence: readonly Condition[]
+  /**
+   * Aborts when the lock is no longer this client's. The reason is an `EpaxosError`: with code `released` as soon as
+   * {@link release} is called, and otherwise `lost`, whose `cause` says why renewals have failed, if that is known.
+   * Reading `aborted` checks the clock, so it is accurate even right after a process pause.
    */
   readonly signal: AbortSignal
   readonly #claim: Claim
-  readonly #ended: (lease: Lease) => void
   readonly #next: string
-  readonly #loss = new AbortController()
+  readonly #ownership: Ownership
   /** The time since the lock was taken; null if it arrived already expired, so that nothing has run under it. */
   readonly #age: Elapsed | null
   #since: Elapsed
-  #released: Promise<void> | null = null
+  /** Why the latest renewal has failed; null after one has succeeded. */
+  #failure: CommandError | null = null
   readonly #stopRenewals: () => void
   #expiry: Timer
 
-  constructor(claim: Claim, { token, since, next }: Acquisition, ended: (lease: Lease) => void) {
+  constructor(claim: Claim, { token, since, next }: Acquisition, ended: (cleanup: Promise<void>) => void) {
     this.name = claim.name
     this.token = token
     this.#claim = claim
-    this.#ended = ended
+    this.fence = [{ key: claim.keys.holder, equals: claim.value }]
+    this.#ownership = new Ownership(claim.runtime, claim.name, () => this.#end(), ended)
     this.#since = since
     this.#next = next
     this.#age = this.leftMs > 0 ? new Elapsed(claim.runtime) : null
-    this.signal = withAbortCheck(this.#loss.signal, () => this.#checkExpiry())
+    this.signal = withAbortCheck(this.#ownership.signal, () => this.#checkExpiry())
     this.#expiry = this.#untilExpiry()
-    this.#stopRenewals = keepRenewing(claim.runtime, claim.ttlMs, since.ms, () => this.#renew())
+    this.#stopRenewals = keepRenewing(
+      claim.runtime,
+      claim.ttlMs,
+      since.ms,
+      () => this.#renew(),
+      (error) => {
+        this.#failure = error
+      },
+    )
   }
 
   /** Whether this client certainly holds the lock right now. */
   get held(): boolean {
     this.#checkExpiry()
-    return this.#released === null
+    return this.#ownership.isMine
   }
 
   /**
-   * Releases the lock, unless it is already lost. If no replica responds, the lock expires after its TTL. Does not wait
-   * for the minimum hold time: the replicas keep the lock for the remainder.
+   * Releases the lock, unless it is already lost. If no replica responds, the lock expires after its TTL, and this
+   * resolves by then. Does not wait for the minimum hold time: the replicas keep the lock for the remainder.
    */
   release(): Promise<void> {
-    this.#released ??= this.#end()
-    return this.#released
+    this.#checkExpiry()
+    return this.#ownership.release(this.leftMs)
   }
 
   /** For `await using`. */
@@ -193,7 +209,7 @@ export class Lease {
     return this.#age === null ? 0 : Math.ceil(this.#claim.minHoldMs - this.#age.ms)
   }
 
-  /** Schedules the expiry check. A timer that fires early is rescheduled. */
+  /** A timer may fire early, and is then rescheduled. */
   #untilExpiry(): Timer {
     return this.#claim.runtime.after(this.leftMs, () => {
       if (this.held) this.#expiry = this.#untilExpiry()
@@ -201,14 +217,14 @@ export class Lease {
   }
 
   #checkExpiry(): void {
-    if (this.#released === null && this.leftMs <= 0) this.lose('was not renewed in time')
+    if (!this.#ownership.isMine || this.leftMs > 0) return
+    // A renewal may still be waiting for a connection, and so not have failed yet.
+    this.#ownership.lose('was not renewed in time', 0, this.#claim.store.rejection() ?? this.#failure)
   }
 
-  /** Internal: releases the lock and aborts {@link signal}, because the application may still be using it. */
+  /** @internal Releases the lock as lost, because the application may still be using it. */
   lose(why: string): void {
-    // Release now, so that others need not wait for the TTL.
-    void this.release()
-    this.#loss.abort(new EpaxosError(ErrorCode.lost, `${this.name} ${why}`))
+    this.#ownership.lose(why, this.leftMs)
   }
 
   async #renew(): Promise<void> {
@@ -231,11 +247,10 @@ export class Lease {
   async #end(): Promise<void> {
     this.#stopRenewals()
     this.#expiry.cancel()
-    this.#ended(this)
     const { store, keys, value } = this.#claim
     const key = keys.holder
     const ttlMs = this.#minHoldLeftMs
-    // Both are sent as one group, so a handover that fails delays nothing.
+    // Calls of one turn share a round trip, so a handover that fails does not delay the deletion.
     if (ttlMs <= 0) return void (await Promise.all([this.#handOver(), free(store, key, value)]))
     // The key gets another value, so that a renewal that is still in flight does not extend it.
     const released = { put: key, value: 'released', ttlMs }
@@ -244,7 +259,7 @@ export class Lease {
 
   /** Takes the lock for the next waiter, if that still waits right behind this holder and accepts it. */
   async #handOver(): Promise<void> {
-    if (this.#next === '' || this.token % FREED_EVERY === 0) return
+    if (this.#next === '') return
     const { store, keys, id, value } = this.#claim
     const [next, ttlMs] = this.#next.split(' ') as [string, string]
     const handover = {

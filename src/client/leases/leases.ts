@@ -6,9 +6,10 @@ import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { utf8 } from '../../store/encoding/calls.ts'
 import { type Bytes, valueBytes } from '../../store/encoding/commands.ts'
 import { type Platform, systemPlatform } from '../connection/platform.ts'
+import { clientClosed, retrying } from '../connection/retries.ts'
 import { Ephemeral, type EphemeralOptions } from './ephemeral.ts'
 import { type Claim, Elapsed, Lease, type LeaseKeys, type LeaseStore, leaseKeys, MAX_TTL_MS } from './lease.ts'
-import { Waiter } from './waiter.ts'
+import { Waiter, type WaiterEvents } from './waiter.ts'
 
 export type { Lease } from './lease.ts'
 
@@ -18,7 +19,11 @@ export interface LockOptions {
    * default 10,000. The lock is renewed every fifth of its TTL.
    */
   readonly ttlMs?: number
-  /** Rejects with code `held` after waiting this many ms; 0 does not wait. By default there is no limit. */
+  /**
+   * Rejects with code `held` after waiting this many ms; 0 does not wait. By default there is no limit, even in an
+   * outage. The first request always has its whole timeout. If none succeeds in time, the call rejects with the
+   * last error.
+   */
   readonly waitMs?: number
   /** Cancels the wait: the call rejects with code `aborted`. It does not release a lock that was acquired. */
   readonly signal?: AbortSignal | undefined
@@ -27,6 +32,8 @@ export interface LockOptions {
    * dies. With `waitMs: 0`, a short job that starts on several machines at about the same time runs once. Default 0.
    */
   readonly minHoldMs?: number
+  /** Called with the error of each request that the wait repeats, as in an outage. */
+  readonly onRetry?: (error: CommandError) => void
 }
 
 export interface ElectOptions extends Omit<LockOptions, 'minHoldMs'> {
@@ -37,7 +44,7 @@ export interface ElectOptions extends Omit<LockOptions, 'minHoldMs'> {
 /** The current leader of an election, and its term. */
 export interface Leader {
   readonly term: number
-  /** See {@link ElectOptions}. */
+  /** The `value` that the leader has passed to `elect`; empty for none. */
   readonly value: string
 }
 
@@ -54,25 +61,32 @@ export class Leadership extends Lease {
   }
 }
 
-const LOCK_OPTIONS = ['ttlMs', 'waitMs', 'signal']
+const LOCK_OPTIONS = ['ttlMs', 'waitMs', 'signal', 'onRetry']
 
 const DEFAULT_TTL_MS = 10_000
 const MIN_TTL_MS = 1000
 /** The maximum delay of a timer. */
 const MAX_WAIT_MS = 2 ** 31 - 1
 
+/** A closing client gives each release at least this long, even if the key may have expired already. */
+const CLOSING_MS = 500
+
 /** The length of a holder's random id, in characters. */
 const ID_LENGTH = 24
 
 /** The locks, leaderships and ephemeral keys of one client. */
 export class Leases {
-  readonly #store: LeaseStore
+  readonly #client: LeaseStore
   readonly #platform: Platform
   readonly #held = new Set<Lease | Ephemeral>()
   readonly #waiters = new Set<Waiter>()
+  /** The releases in flight. Each resolves when it has a response, or when its keys have expired anyway. */
+  readonly #cleanups = new Set<Promise<void>>()
+  readonly #cleanedUp = new AbortController()
+  #isClosed = false
 
   constructor(store: LeaseStore, platform: Platform = systemPlatform) {
-    this.#store = store
+    this.#client = store
     this.#platform = platform
   }
 
@@ -83,28 +97,24 @@ export class Leases {
 
   async elect(name: string, options: ElectOptions, signals = NO_SIGNALS): Promise<Leadership> {
     built(() => assertNames('a candidate', options, ['value', ...LOCK_OPTIONS]))
-    return this.#take(leaseKeys('leaders', name), name, options, signals, options.value ?? '', Leadership)
+    const value = options.value ?? ''
+    checkType('value', value, 'string')
+    return this.#take(leaseKeys('leaders', name), name, options, signals, value, Leadership)
   }
 
-  /** @param view a view of the client with the signals that abort the call */
-  async ephemeral(key: string, given: Bytes, options: EphemeralOptions, view: LeaseStore): Promise<Ephemeral> {
-    built(() => assertNames('an ephemeral key', options, ['ttlMs', 'onRestored']))
-    const { ttlMs = DEFAULT_TTL_MS, onRestored = () => {} } = options
+  async ephemeral(key: string, given: Bytes, options: EphemeralOptions, signals: Signals): Promise<Ephemeral> {
+    built(() => assertNames('an ephemeral key', options, ['ttlMs', 'onRestored', 'onError']))
+    const { ttlMs = DEFAULT_TTL_MS, onRestored = () => {}, onError = () => {} } = options
     checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS)
     checkType('key', key, 'string')
     checkType('onRestored', onRestored, 'function')
+    checkType('onError', onError, 'function')
     const value = built(() => new Uint8Array(valueBytes(given)))
-    const [store, runtime, keys] = [this.#store, this.#platform, leaseKeys('locks', `${key}/ephemeral`)]
-    const registration = { store, runtime, key, value, keys, id: this.#newId(), ttlMs, onRestored }
-    const entry: Ephemeral = new Ephemeral(registration, () => this.#held.delete(entry))
+    const [store, runtime, keys] = [this.#storeFor(signals), this.#platform, leaseKeys('locks', `${key}/ephemeral`)]
+    const registration = { store, runtime, key, value, keys, id: this.#newId(), ttlMs, onRestored, onError }
+    const entry: Ephemeral = new Ephemeral(registration, (cleanup) => this.#ended(entry, cleanup))
     this.#held.add(entry)
-    try {
-      await entry.start(view)
-    } catch (error) {
-      // The key may have been put.
-      void entry.release()
-      throw error
-    }
+    await entry.start(signals)
     return entry
   }
 
@@ -117,12 +127,14 @@ export class Leases {
 
   async *#leaders(keys: LeaseKeys, watch: Watch, store: LeaseStore): AsyncGenerator<Leader | null, void, undefined> {
     let [last, lastTerm]: [string | null, number] = [null, -1]
+    const view = store.withSignal(watch.signal)
+    const read = () => view.transaction({ then: [{ get: keys.holder }, { get: keys.token }] })
     try {
       for await (const { changes } of watch.batches()) {
         // Skip the leader's periodic renewals.
         const isSame = changes.every(({ type, value }) => type === 'put' && value === last)
         if (isSame && lastTerm >= 0) continue
-        const { results } = await store.transaction({ then: [{ get: keys.holder }, { get: keys.token }] })
+        const { results } = await retrying(this.#platform, [watch.signal], read)
         const [holder, token] = (results as { value: Uint8Array | null }[]).map(({ value }) => value && utf8(value))
         last = holder ?? null
         const term = last === null ? 0 : Number(token)
@@ -131,16 +143,35 @@ export class Leases {
         yield last === null ? null : { term, value: last.slice(ID_LENGTH) }
       }
     } catch (error) {
-      if (!(error instanceof CommandError && error.code === ErrorCode.aborted)) throw error
+      if (error !== watch.signal.reason) throw error
     }
   }
 
-  /** Cancels all waiters and releases all locks and keys, without waiting for the responses. */
+  /**
+   * Cancels all waiters and releases all locks and keys, without waiting for the responses. Once those have arrived, or
+   * can no longer matter, it aborts the other requests, so that the client does not wait for a cluster that is gone.
+   */
   close(): void {
-    for (const waiter of this.#waiters) {
-      waiter.close(new CommandError(ErrorCode.closed, 'refused', 'the client is closed'))
-    }
+    if (this.#isClosed) return
+    this.#isClosed = true
+    for (const waiter of this.#waiters) waiter.close(clientClosed())
     for (const lease of this.#held) lease.lose('was released: the client is closed')
+    const abort = () => void Promise.all(this.#cleanups).then(() => this.#cleanedUp.abort())
+    this.#platform.after(CLOSING_MS, abort).unref()
+  }
+
+  /** The store of a new wait or key. Throws a `CommandError` if its call is aborted, or the client is closed. */
+  #storeFor(signals: Signals): LeaseStore {
+    const aborted = firstAborted(signals)
+    if (aborted !== undefined) throw abortedBy(aborted, 'refused')
+    if (this.#isClosed) throw clientClosed()
+    return this.#client.withSignal(this.#cleanedUp.signal)
+  }
+
+  #ended(lease: Lease | Ephemeral | null, cleanup: Promise<void>): void {
+    if (lease !== null) this.#held.delete(lease)
+    this.#cleanups.add(cleanup)
+    void cleanup.then(() => this.#cleanups.delete(cleanup))
   }
 
   #newId(): string {
@@ -150,7 +181,7 @@ export class Leases {
   async #take<Kind extends Lease>(
     keys: LeaseKeys,
     name: string,
-    { ttlMs = DEFAULT_TTL_MS, waitMs, signal, minHoldMs = 0 }: LockOptions,
+    { ttlMs = DEFAULT_TTL_MS, waitMs, signal, minHoldMs = 0, onRetry = () => {} }: LockOptions,
     others: Signals,
     shown: string,
     Kind: new (...args: ConstructorParameters<typeof Lease>) => Kind,
@@ -158,46 +189,48 @@ export class Leases {
     checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS)
     if (waitMs !== undefined) checkMs('waitMs', waitMs, 0, MAX_WAIT_MS)
     checkMs('minHoldMs', minHoldMs, 0, MAX_WAIT_MS)
+    checkType('onRetry', onRetry, 'function')
     const signals = signal === undefined ? others : including(others, signal)
-    const aborted = firstAborted(signals)
-    if (aborted !== undefined) throw abortedBy(aborted, 'refused')
-    // The waiter may be dead: `leaders()` must not name it, and it must not hold for longer than its TTL.
+    const [store, runtime] = [this.#storeFor(signals), this.#platform]
+    // A holder may hand the lock to a waiter that has died. That must neither become the leader, nor block the lock for
+    // a minimum hold time.
     const acceptsHandover = Kind === Lease && minHoldMs === 0
-    const [store, runtime] = [this.#store, this.#platform]
     const called = new Elapsed(runtime)
+    const leftMs = () => (waitMs === undefined ? undefined : Math.max(waitMs - called.ms, 0))
+    const { promise, resolve, reject } = Promise.withResolvers<Kind>()
+    const events: WaiterEvents = { ended: reject, left: (cleanup) => this.#ended(null, cleanup), onRetry }
     let waiter: Waiter
-    return new Promise((resolve, reject) => {
-      // The call rejects at once. The waiter leaves the queue as soon as a replica responds.
-      const stopListening = onAbort(signals, (signal) => {
-        const error = abortedBy(signal, 'refused')
-        stopListening()
-        waiter.giveUp(error)
-        reject(error)
-      })
-      const acquire = async () => {
-        try {
-          for (let leftMs = waitMs; ; leftMs &&= Math.max((waitMs as number) - called.ms, 0)) {
-            const id = this.#newId()
-            const value = `${id}${shown}`
-            const claim: Claim = { store, runtime, name, keys, id, value, ttlMs, minHoldMs, acceptsHandover }
-            this.#waiters.delete(waiter)
-            waiter = new Waiter(claim)
-            this.#waiters.add(waiter)
-            const acquired = await waiter.take(leftMs)
-            // No await follows, so from here on only the lease can release the lock.
-            waiter.throwIfGivenUp()
-            if (acquired === null) continue
-            const lease = new Kind(claim, acquired, (ended) => this.#held.delete(ended))
-            this.#held.add(lease)
-            return lease
-          }
-        } finally {
+    const stopListening = onAbort(signals, (signal) => waiter.giveUp(abortedBy(signal, 'refused')))
+    const acquire = async () => {
+      for (let [limitMs, wasLate] = [waitMs, false]; ; limitMs = leftMs()) {
+        const id = this.#newId()
+        const value = `${id}${shown}`
+        const claim: Claim = { store, runtime, name, keys, id, value, ttlMs, minHoldMs, acceptsHandover }
+        this.#waiters.delete(waiter)
+        waiter = new Waiter(claim, events)
+        this.#waiters.add(waiter)
+        const acquired = await waiter.take(limitMs)
+        // No await follows, so from here on only the lease can release the lock.
+        waiter.throwIfGivenUp()
+        if (acquired === null) continue
+        const lease: Kind = new Kind(claim, acquired, (cleanup) => this.#ended(lease, cleanup))
+        this.#held.add(lease)
+        if (lease.held) {
           this.#waiters.delete(waiter)
           stopListening()
+          return resolve(lease)
         }
+        // The response took most of the TTL, as in a failover. Even a call that does not wait tries once more.
+        if (wasLate && leftMs() === 0)
+          throw new CommandError(ErrorCode.timeout, 'refused', `${name} expired before it was acquired`)
+        wasLate = true
       }
-      acquire().then(resolve, reject)
-    })
+    }
+    // A waiter that was given up leaves the queue when its first request ends, or when the client closes.
+    void acquire()
+      .catch(reject)
+      .then(() => this.#waiters.delete(waiter))
+    return promise.finally(stopListening)
   }
 }
 

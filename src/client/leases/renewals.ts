@@ -1,6 +1,7 @@
 import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
+import type { CommandError } from '../../core/base/errors.ts'
 
-/** With this many renewals per TTL, each has about 70 % of the TTL to succeed. */
+/** With this many renewals per TTL, each has about 70 % of the TTL to succeed, since a lease lasts 90 % of it. */
 export const RENEWALS = 5
 
 /** A renewal that fails is retried after this fraction of the TTL. */
@@ -11,8 +12,15 @@ const RETRY_FRACTION = 1 / 20
  * function that stops the renewals.
  *
  * @param ageMs the part of the TTL that may have passed already
+ * @param report receives the error of each renewal, or null if it has succeeded, until the renewals are stopped
  */
-export function keepRenewing(runtime: Runtime, ttlMs: number, ageMs: number, renew: () => Promise<void>): () => void {
+export function keepRenewing(
+  runtime: Runtime,
+  ttlMs: number,
+  ageMs: number,
+  renew: () => Promise<void>,
+  report: (error: CommandError | null) => void,
+): () => void {
   let timer: Timer | undefined
   let isStopped = false
   const schedule = (delayMs: number) => {
@@ -22,7 +30,11 @@ export function keepRenewing(runtime: Runtime, ttlMs: number, ageMs: number, ren
   const attempt = () => {
     // Schedule the next renewal now, because this response may never arrive.
     schedule(ttlMs / RENEWALS)
-    renew().catch(() => schedule(ttlMs * RETRY_FRACTION))
+    renew().then(() => settle(null), settle)
+  }
+  const settle = (error: CommandError | null) => {
+    if (error !== null) schedule(ttlMs * RETRY_FRACTION)
+    if (!isStopped) report(error)
   }
   schedule(Math.max(ttlMs / RENEWALS - ageMs, 0))
   return () => {

@@ -4,6 +4,7 @@ import { latin1 } from '../../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { type OperationResult, type TransactionResponse, utf8 } from '../../store/encoding/calls.ts'
 import type { Operation } from '../../store/encoding/commands.ts'
+import { clientClosed, isRejection, isTransient, retrying } from '../connection/retries.ts'
 import { type Acquisition, type Claim, dequeuing, Elapsed, free, MAX_TTL_MS, taking } from './lease.ts'
 import { RENEWALS } from './renewals.ts'
 
@@ -22,14 +23,16 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 /** The predecessor of a waiter that joins after the end of the queue was lost. No waiter has this id. */
 const UNKNOWN = '?'
 
-/** A waiter, as a listing of the queue shows it. */
-interface Queued {
-  /** The predecessor that it has recorded; empty for none. */
-  readonly ahead: string
-  /** 0 if it has recorded none. */
-  readonly ticket: number
-  /** Whether it has no ticket, and follows the holder or no waiter: it is the first, or about to record its place. */
-  readonly isUnplaced: boolean
+/** A page of this many keys shows a waiter, if there is one and no other lock has this name as its prefix. */
+const PROBE_KEYS = 8
+
+/** What a waiter tells the call that it serves. */
+export interface WaiterEvents {
+  /** The wait was cancelled. This comes at once, while a request may still be in flight. */
+  ended(reason: unknown): void
+  /** The waiter has begun to remove its keys. The promise resolves when that has succeeded or failed. */
+  left(cleanup: Promise<void>): void
+  onRetry(error: CommandError): void
 }
 
 /**
@@ -38,16 +41,18 @@ interface Queued {
  *
  * A free lock takes one transaction, which increments the token and puts the holder, or else joins the queue. A waiter
  * that leaves deletes its entry, and its successor follows the predecessor named there. Where that chain breaks, the
- * successor lists the queue, and finds its predecessor by the tickets. Clients of 0.7.0 have only the chain.
+ * successor lists the queue, and finds its predecessor by the tickets. It puts that off until the lock is free, so that
+ * waiters that give up one after the other do not each list all the others.
  *
  * A handover takes one commit if the holder has seen its successor: the release then takes the lock for it. Otherwise
- * the successor takes the lock with a second commit. The waiter learns of the release from a watch or a `min` read,
+ * the successor takes the lock with a second commit. The waiter learns of the release from a watch or a local read,
  * which contact no other replica. A stale result cannot break mutual exclusion: either a transaction checks the holder
  * again, or the lease counts from the request that joined the queue, which precedes the release. It must not count from
  * a renewal of the entry, because the release may have got its time before that, and execute after it.
  */
 export class Waiter {
   readonly #options: Claim
+  readonly #events: WaiterEvents
   readonly #mine: string
   /** Whether the first request has completed. Only then is the predecessor known. */
   #hasResponse = false
@@ -61,20 +66,24 @@ export class Waiter {
   /** Whether a renewal has missed the entry: it has expired, or the watch is late to report a handover. */
   #isDequeued = false
   #watch: Watch | null = null
+  /** Null unless this waiter is in the queue, and has not acquired the lock. */
+  #stopRenewals: (() => void) | null = null
   /** Whether this waiter has removed its keys. */
   #hasLeft = false
-  /** Why the wait was cancelled. The reason can be any value. */
-  #end: { readonly reason: unknown } | null = null
+  /** Aborts when the wait is cancelled. */
+  readonly #end = new AbortController()
 
-  constructor(options: Claim) {
+  constructor(options: Claim, events: WaiterEvents) {
+    this.#events = events
     this.#options = options
     this.#mine = options.keys.waiting(options.id)
   }
 
   /** Cancels the wait: {@link take} rejects with the reason. Releases the lock if it was just acquired. */
   giveUp(reason: unknown): void {
-    if (this.#end !== null) return
-    this.#end = { reason }
+    if (this.#end.signal.aborted) return
+    this.#end.abort(reason)
+    this.#events.ended(reason)
     // Otherwise take() leaves the queue, once it knows the predecessor that its successors must follow.
     if (this.#hasResponse) this.#leave()
     this.#watch?.close()
@@ -88,24 +97,25 @@ export class Waiter {
 
   /** Throws the reason if the wait was cancelled, even after the lock was acquired but before the caller resumed. */
   throwIfGivenUp(): void {
-    if (this.#end !== null) throw this.#end.reason
+    this.#end.signal.throwIfAborted()
   }
 
   /**
    * Acquires the lock immediately if it is free and has no waiters, however long the response takes. Otherwise waits in
    * the queue. Resolves with null if its entry there has expired: later waiters would hand the lock to each other for
-   * ever, so the caller must queue again. That needs a new id, because the successor may still wait for this one.
+   * ever, so the caller must queue again. That needs a new id, because the successor may still wait for this one. It
+   * also resolves with null after a transient failure of the first request, once the cluster responds again.
    *
    * @param waitMs rejects with code `held` this long after the call; 0 for no waiting, undefined for no limit
    */
   async take(waitMs: number | undefined): Promise<Acquisition | null> {
-    const { store, runtime, keys, id, ttlMs, acceptsHandover } = this.#options
+    const { store, runtime, keys, id, value, ttlMs, acceptsHandover } = this.#options
     const mayWait = waitMs !== 0
-    let stopRenewals: (() => void) | undefined
     let limit: Timer | undefined
     const since = new Elapsed(runtime)
-    const limitWait = (minMs: number) => {
-      if (waitMs !== undefined) limit = runtime.after(Math.max(waitMs - since.ms, minMs), () => this.giveUp(this.#held))
+    const limitWait = (minMs: number, why?: unknown) => {
+      if (waitMs === undefined) return
+      limit = runtime.after(Math.max(waitMs - since.ms, minMs), () => this.giveUp(why ?? this.#held))
     }
     try {
       const state = [keys.last, keys.tickets, keys.holder]
@@ -123,7 +133,7 @@ export class Waiter {
       // Waiters that die, or leave together, leave their count behind.
       const mayBeFree = last === '' && holder === '' && tickets !== ''
       if (!mayWait) {
-        if (mayBeFree && (await this.#clearTickets(tickets))) return await this.take(0)
+        if (mayBeFree && (await this.#clearTickets(tickets))) return null
         this.#hasLeft = true
         throw this.#held
       }
@@ -133,7 +143,7 @@ export class Waiter {
       if (last !== '' && acceptsHandover) this.#request = keys.next(last)
       if (!this.#isFirst) this.#renewEntry(this.#request === null ? [] : [this.#stay(this.#request, `${id} ${ttlMs}`)])
       this.throwIfGivenUp()
-      stopRenewals = runtime.every(ttlMs / 3, () => this.#renew())
+      this.#stopRenewals = runtime.every(ttlMs / 3, () => this.#renew())
       if (mayBeFree) {
         const queue = await this.#list()
         limitWait(PLACING_MS)
@@ -145,18 +155,39 @@ export class Waiter {
       for (let wasDequeued = false; acquisition === null && !wasDequeued;) {
         const mayHold = await this.#awaitTurn()
         wasDequeued = mayHold && this.#isDequeued
-        acquisition = await this.#takeNext(mayHold ? since : null)
+        acquisition = await this.#retrying(() => this.#takeNext(mayHold ? since : null))
       }
       if (acquisition !== null) return this.#acquired(acquisition)
       this.#leave()
       return null
     } catch (error) {
+      this.#stopRenewals?.()
+      limit?.cancel()
       this.#leave()
-      throw error
+      this.throwIfGivenUp()
+      if (!isTransient(error) || since.ms >= (waitMs ?? Number.POSITIVE_INFINITY)) throw error
+      limitWait(0, error)
+      this.#events.onRetry(error as CommandError)
+      // The failed request may have queued this waiter, or taken the lock. A new one would wait behind that.
+      const freeing = { if: [{ key: keys.holder, equals: value }], then: [{ delete: keys.holder }] }
+      await this.#retrying(() =>
+        Promise.all([{ then: dequeuing(keys, id) }, freeing].map((each) => store.transaction(each))),
+      )
+      return null
     } finally {
       limit?.cancel()
-      stopRenewals?.()
+      this.#stopRenewals?.()
+      this.#stopRenewals = null
     }
+  }
+
+  #retrying<Result>(attempt: () => Promise<Result>): Promise<Result> {
+    return retrying(this.#options.runtime, [this.#end.signal], attempt, this.#events.onRetry)
+  }
+
+  /** A request that the wait does not depend on may fail, unless its error shows that no later one can succeed. */
+  readonly #failed = (error: unknown): void => {
+    if (isRejection(error) && this.#stopRenewals !== null) this.giveUp(error)
   }
 
   /** Waits until the lock may have been handed over (true), or is free while this waiter is the first (false). */
@@ -167,14 +198,17 @@ export class Waiter {
       const holder = await this.#gone(keys.holder, (holder) => {
         // A predecessor that holds the lock had no waiter ahead of it.
         this.#isFirst ||= holder.startsWith(this.#ahead)
-        return holder === value || !this.#isFirst
+        return holder === value || (!this.#isFirst && named !== '')
       })
       if (holder === value || this.#isDequeued) return true
       if (this.#isFirst) return false
-      const ahead = named || (await this.#findAhead(await this.#list()))
+      const ahead = named || (await this.#findAhead(await this.#retrying(() => this.#list())))
       if (this.#isDequeued) return true
-      if (ahead === '') this.#isFirst = true
-      else this.#ahead = ahead
+      this.#isFirst = ahead === ''
+      if (this.#isFirst) continue
+      this.#ahead = ahead
+      // At once, so that the chain does not break if this waiter leaves too.
+      this.#renewEntry([])
     }
   }
 
@@ -203,54 +237,54 @@ export class Waiter {
       seen = results.slice(-state.length)
     }
     this.#isFirst = true
-    if (textOf(seen[3]) === id) this.#endQueue()
+    if (textOf(seen[3]) === id) this.#endQueue().catch(() => {})
     return { token: Number(textOf(seen[1])), since, next: textOf(seen[2]) }
   }
 
   /** Resolves with the id of the nearest waiter ahead, by its ticket; empty if there is none. */
-  async #findAhead(queue: Map<string, Queued>): Promise<string> {
+  async #findAhead(tickets: Map<string, number>): Promise<string> {
     const { keys, id } = this.#options
-    const listed = [...queue.keys()].filter((other) => other !== id)
-    // A waiter without a ticket, like a client of 0.7.0, stands right behind its predecessor.
-    const placeOf = (other: string): number => {
-      const waiter = queue.get(other)
-      if (other === id) return this.#ticket
-      return waiter === undefined ? Number.NaN : waiter.ticket || placeOf(waiter.ahead)
-    }
-    // If that has left, the waiter is passed over: it may wait for this one, and record so only with its next renewal.
+    const listed = [...tickets.keys()].filter((other) => other !== id)
+    // A waiter without a ticket has joined an empty queue, or is about to record its place.
     for (;;) {
-      const unplaced = listed.find((other) => queue.get(other)?.isUnplaced)
+      const unplaced = listed.find((other) => tickets.get(other) === 0)
       if (unplaced === undefined || this.#isDequeued) break
-      await this.#gone(keys.waiting(unplaced), (ahead) => ahead !== queue.get(unplaced)?.ahead)
-      queue = await this.#list()
+      await this.#gone(keys.waiting(unplaced), (ahead) => ahead !== '')
+      tickets = await this.#retrying(() => this.#list())
     }
-    const ahead = listed.filter((other) => placeOf(other) < this.#ticket)
-    const followed = new Set(ahead.map((other) => queue.get(other)?.ahead))
-    return ahead.filter((other) => !followed.has(other)).sort((a, b) => placeOf(b) - placeOf(a))[0] ?? ''
+    const ticketOf = (other: string) => tickets.get(other) ?? this.#ticket
+    return listed.filter((other) => ticketOf(other) < this.#ticket).sort((a, b) => ticketOf(b) - ticketOf(a))[0] ?? ''
   }
 
-  /** Lists the waiters by id, among them all that joined before this one and still wait. */
-  async #list(): Promise<Map<string, Queued>> {
+  /**
+   * Lists the tickets of the waiters by id, among them all that joined before this one and still wait. The ticket is 0
+   * if the waiter has recorded no predecessor.
+   */
+  async #list(): Promise<Map<string, number>> {
+    const { keys } = this.#options
+    // In reverse, the page with a ticket is not older than that with its entry. If it lacks one, the waiter has left.
+    const values = new Map(await Array.fromAsync(this.#entries()))
+    const tickets = new Map<string, number>()
+    for (const [id, ahead] of values) {
+      const ticket = Number(values.get(keys.ticket(id).slice(keys.waiting('').length)) ?? 0)
+      if (isId(id) && (ticket > 0 || ahead === '')) tickets.set(id, ticket)
+    }
+    return tickets
+  }
+
+  /** Yields the keys of the lock without their prefix, in reverse order, each with its value. */
+  async *#entries(paging: { readonly limit?: number } = {}): AsyncGenerator<[name: string, value: string]> {
     const { store, keys } = this.#options
     const prefix = keys.waiting('')
     const { length } = new TextEncoder().encode(prefix)
-    const values = new Map<string, string>()
-    // In reverse, the page with a ticket is not older than that with its entry.
-    for await (const { entries } of store.entryPages({ prefix, reverse: true, consistency: 'min' }))
-      for (const { key, value } of entries) values.set(prefix + latin1(key, length, key.length), latin1(value))
-    const ids = [...values.keys()].map((key) => key.slice(prefix.length)).filter((id) => /^[0-9a-f]{24}$/.test(id))
-    const queued = (id: string): Queued => {
-      const [ahead, ticket] = [values.get(prefix + id) ?? '', Number(values.get(keys.ticket(id)) ?? 0)]
-      return { ahead, ticket, isUnplaced: ticket === 0 && (values.get(keys.holder) ?? '').startsWith(ahead) }
-    }
-    return new Map(ids.map((id) => [id, queued(id)]))
+    for await (const { entries } of store.entryPages({ prefix, reverse: true, consistency: 'min', ...paging }))
+      for (const { key, value } of entries) yield [latin1(key, length, key.length), latin1(value)]
   }
 
   /** Deletes a count of tickets that has outlasted its waiters. Resolves with false if one still waits. */
   async #clearTickets(count: string): Promise<boolean> {
     const { store, keys } = this.#options
-    if ((await this.#list()).size > 0) return false
-    this.throwIfGivenUp()
+    for await (const [name] of this.#entries({ limit: PROBE_KEYS })) if (isId(name)) return false
     const isUnchanged = [
       { key: keys.tickets, equals: count },
       { key: keys.last, absent: true as const },
@@ -260,10 +294,10 @@ export class Waiter {
   }
 
   #acquired(acquisition: Acquisition): Acquisition {
-    if (this.#end === null) return acquisition
     const { store, keys, value } = this.#options
-    void free(store, keys.holder, value)
-    throw this.#end.reason
+    if (this.#end.signal.aborted) void free(store, keys.holder, value)
+    this.throwIfGivenUp()
+    return acquisition
   }
 
   get #held(): CommandError {
@@ -283,10 +317,10 @@ export class Waiter {
     return { put: key, value, ttlMs: this.#options.ttlMs }
   }
 
-  /** Renews this waiter's keys. Failures are ignored, since the next renewal follows soon. */
+  /** Renews this waiter's keys. A transient failure needs no retry, since the next renewal follows soon. */
   #renew(): void {
     const { store, keys, id } = this.#options
-    // By now a handover would save nothing.
+    // After this long, a lock that is handed over must be renewed first, so the handover would save no round trip.
     this.#renewEntry(this.#withdrawing)
     this.#renewTickets()
     store.transaction({ if: [{ key: keys.last, equals: id }], then: [this.#stay(keys.last, id)] }).catch(() => {})
@@ -303,7 +337,7 @@ export class Waiter {
       this.#isDequeued = true
       this.#watch?.close()
     }
-    store.transaction({ if: [{ key, present: true }], then }).then(renewed, () => {})
+    store.transaction({ if: [{ key, present: true }], then }).then(renewed, this.#failed)
   }
 
   /** The count must outlast every entry, whatever the TTLs of the other waiters are. */
@@ -313,10 +347,12 @@ export class Waiter {
   }
 
   /** Deletes the end of the queue if that is this waiter, and the count of tickets if no other waiter is left. */
-  #endQueue(): void {
+  async #endQueue(): Promise<void> {
     const { store, keys, id } = this.#options
-    const then = [{ delete: keys.last }, ...(this.#isFirst ? [{ delete: keys.tickets }] : [])]
-    store.transaction({ if: [{ key: keys.last, equals: id }], then }).catch(() => {})
+    const isFirst = this.#isFirst
+    const then = [{ delete: keys.last }, isFirst ? { delete: keys.tickets } : { get: keys.tickets }]
+    const { succeeded, results } = await store.transaction({ if: [{ key: keys.last, equals: id }], then })
+    if (succeeded && !isFirst) await this.#clearTickets(textOf(results[1]))
   }
 
   /** Leaves the queue. The successor then follows this waiter's predecessor. */
@@ -330,10 +366,10 @@ export class Waiter {
       const isThere = { key: keys.waiting(ahead), present: true as const }
       store.transaction({ if: [isLast, isThere], then: [this.#stay(keys.last, ahead)] }).catch(() => {})
     }
-    this.#endQueue()
+    this.#endQueue().catch(() => {})
     store.transaction({ then: [...dequeuing(keys, id), ...this.#withdrawing] }).catch(() => {})
     // An acquisition or a handover may be in flight, or may have succeeded unnoticed.
-    void free(store, keys.holder, value)
+    this.#events.left(free(store, keys.holder, value))
   }
 
   /**
@@ -361,7 +397,7 @@ export class Waiter {
           if (enough(value)) return value
         }
         // This read sees the transaction that queued this waiter, so an entry ahead of it that is absent has left.
-        const now = await store.get(key, { consistency: 'min' })
+        const now = await this.#retrying(() => store.get(key, { consistency: 'min' }))
         if (now === null) return value
         if (enough(now)) return now
         value ||= now
@@ -377,7 +413,7 @@ export class Waiter {
     }
     this.throwIfGivenUp()
     if (isGone || this.#isDequeued) return value
-    throw new CommandError(ErrorCode.closed, 'refused', 'the client is closed')
+    throw clientClosed()
   }
 }
 
@@ -398,6 +434,10 @@ function checkUntilGone({ store, runtime }: Claim, key: string, onGone: () => vo
     isStopped = true
     timer.cancel()
   }
+}
+
+function isId(name: string): boolean {
+  return /^[0-9a-f]{24}$/.test(name)
 }
 
 function numberOf(increment: OperationResult | undefined): number {

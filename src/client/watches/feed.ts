@@ -1,10 +1,11 @@
-import { RETRY_ELSEWHERE } from '../../consensus/codec/client-messages.ts'
+import type { Runtime } from '../../consensus/base/runtime.ts'
 import { assertNames, built } from '../../consensus/execution/arguments.ts'
 import { closingOnReturn, type Watch } from '../../consensus/execution/watch.ts'
 import { equalBytes } from '../../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import type { Bytes } from '../../store/encoding/commands.ts'
 import { Collection, type Store } from '../calls/collections.ts'
+import { retrying } from '../connection/retries.ts'
 
 // `store/json/feeds.ts` describes how a feed is stored. A position is the ID of a stream entry.
 
@@ -23,9 +24,6 @@ type Chained<Event> = readonly [entry: FeedEntry<Event>, previous: string]
 const BEGINNING = '0-0'
 const MAX_PAGE_EVENTS = 256
 
-/** After these errors of a read, a follower waits for its watch. That ends if the client is closed or aborted. */
-const TRANSIENT: readonly ErrorCode[] = [...RETRY_ELSEWHERE, ErrorCode.timeout, ErrorCode.busy, ErrorCode.aborted]
-
 /**
  * The events that JSON commands have appended to a key with `tx.append`. The methods reject like those of the client,
  * or with code `wrong_type` if the key holds something else. A key that does not exist is an empty feed.
@@ -33,12 +31,14 @@ const TRANSIENT: readonly ErrorCode[] = [...RETRY_ELSEWHERE, ErrorCode.timeout, 
 export class Feed<Event = unknown> extends Collection {
   readonly #key: Bytes
   readonly #watch: () => Watch
+  readonly #runtime: Runtime
 
   /** @internal */
-  constructor(store: Store, key: Bytes, watch: () => Watch) {
+  constructor(store: Store, key: Bytes, watch: () => Watch, runtime: Runtime) {
     super(store, key)
     this.#key = key
     this.#watch = watch
+    this.#runtime = runtime
   }
 
   /**
@@ -117,29 +117,37 @@ export class Feed<Event = unknown> extends Collection {
     }
   }
 
-  /** The watch only says when to read. After a failed read, its next batch does, which arrives within seconds. */
+  /** The watch only says when to read. */
   async *#follow(watch: Watch, from: string): AsyncGenerator<FeedEntry<Event>, void, undefined> {
     const key = typeof this.#key === 'string' ? new TextEncoder().encode(this.#key) : this.#key
     const isKey = (other: Uint8Array) => equalBytes(other, 0, other.length, key, 0, key.length)
     let [position, limit, isDue] = [from, MAX_PAGE_EVENTS, true]
+    const { signal } = watch
+    const read = async () => {
+      const end = await this.end()
+      const page = await this.#after(position, end, limit)
+      return { end, page }
+    }
     for await (const { changes } of watch.batches()) {
       isDue ||= changes.some(({ type, keyBytes }) => type === 'compacted' || isKey(keyBytes))
       while (isDue) {
         let page: readonly FeedEntry<Event>[]
         try {
-          const end = await this.end()
-          page = await this.#after(position, end, limit)
+          const found = await retrying(this.#runtime, [signal], read)
+          page = found.page
           position = page.at(-1)?.position ?? position
-          isDue = seqOf(position) < seqOf(end)
+          isDue = seqOf(position) < seqOf(found.end)
           limit = Math.min(2 * limit, MAX_PAGE_EVENTS)
         } catch (error) {
-          const { code } = error as CommandError
-          if (TRANSIENT.includes(code)) break
-          if (code !== ErrorCode.tooLarge || limit === 1) throw error
+          if (signal.aborted) return
+          if ((error as CommandError).code !== ErrorCode.tooLarge || limit === 1) throw error
           limit = Math.ceil(limit / 8)
           continue
         }
-        yield* page
+        for (const entry of page) {
+          if (signal.aborted) return
+          yield entry
+        }
       }
     }
   }

@@ -2,7 +2,7 @@ import { firstAborted, onAbort, type Signals } from '../../consensus/base/abort.
 import type { Timer } from '../../consensus/base/runtime.ts'
 import { onlyResult } from '../../consensus/execution/results.ts'
 import { type PollAge, Watch, type WatchOptions, type WatchPoll } from '../../consensus/execution/watch.ts'
-import { CommandError, ErrorCode } from '../../core/base/errors.ts'
+import { CommandError, type EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Bytes } from '../../store/encoding/commands.ts'
 import type { Connection, ConnectionResponse } from '../connection/connection.ts'
 import { Failover, type FailoverOptions } from '../connection/failover.ts'
@@ -35,7 +35,7 @@ export class Watches {
   #closed = false
   #linger: Timer | undefined
   /** Callbacks to run when a connection is established, or none will be. */
-  #waiting: ((isForeign: boolean) => void)[] = []
+  #waiting: ((rejection?: EpaxosError) => void)[] = []
 
   /** @param options evaluated when the first watch starts */
   constructor(urls: ReplicaUrls, options: () => FailoverOptions, platform: Platform) {
@@ -85,8 +85,8 @@ export class Watches {
     this.#wake()
   }
 
-  #wake(isForeign = false): void {
-    for (const wake of this.#waiting.splice(0)) wake(isForeign)
+  #wake(rejection?: EpaxosError): void {
+    for (const wake of this.#waiting.splice(0)) wake(rejection)
   }
 
   /** @param first the connection for the first attempt, instead of that of the watches */
@@ -118,16 +118,16 @@ export class Watches {
       wanted: () => this.#open.size > 0,
       up: () => this.#wake(),
       notReady: (connection) => connection.close(),
-      foreign: () => this.#wake(true),
+      rejected: (why) => this.#wake(why),
     })
     const { current } = this.#failover
     if (current !== null && !current.closed) return current
-    const isForeign = await new Promise<boolean>((resolve) => {
+    const rejection = await new Promise<EpaxosError | undefined>((resolve) => {
       this.#waiting.push(resolve)
       this.#failover?.want()
     })
-    if (!isForeign) return null
-    throw new CommandError(ErrorCode.foreignCluster, 'refused', 'the reachable URLs now lead to a different cluster')
+    if (rejection === undefined) return null
+    throw new CommandError(rejection.code, 'refused', rejection.message)
   }
 }
 

@@ -52,6 +52,8 @@ export const ErrorCode = {
   held: 'held',
   /** The lock or leadership was lost, because it was not renewed in time or its key was deleted. */
   lost: 'lost',
+  /** The application has released the lock, leadership or ephemeral key. It is the reason of their `signal`. */
+  released: 'released',
   /** The next event of a feed was trimmed or deleted before the consumer read it. */
   feedTrimmed: 'feed_trimmed',
   /** A feed no longer has the history up to a position: it was deleted, or restored from an older backup. */

@@ -216,9 +216,10 @@ export function withApplications(options: Options): Options {
   const atomic = stream(options.seed, 'atomic reads').chance(0.3) ? (['atomic'] as const) : []
   const followers = stream(options.seed, 'followers').chance(0.4) ? (['followers'] as const) : []
   const waiters = stream(options.seed, 'waiters').chance(0.2) ? (['waiters'] as const) : []
+  const pops = stream(options.seed, 'pops').chance(0.3) ? (['pops'] as const) : []
   const bounded = stream(options.seed, 'bounded reads').chance(0.5) ? (['bounded'] as const) : []
   const mirrors = stream(options.seed, 'mirrors').chance(0.3) ? (['mirrors'] as const) : []
-  const scenarios = [...drawn.scenarios, ...atomic, ...mirrors, ...followers, ...waiters, ...bounded]
+  const scenarios = [...drawn.scenarios, ...atomic, ...mirrors, ...followers, ...waiters, ...pops, ...bounded]
   const applications = { ...drawn, scenarios }
   return mostlyAvailable({ ...options, strings: few, applications }, random)
 }

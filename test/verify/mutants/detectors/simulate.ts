@@ -68,6 +68,7 @@ const VARIANTS: Record<Variant | 'drawn', (options: Options) => Options | null> 
   timers: ({ seed }) => ({ ...TIMERS.options, seed }),
   transactions: withScenario('transactions'),
   queues: withScenario('queues'),
+  pops: withScenario('pops'),
   leases: withScenario('leases'),
   waiters: (drawn) => withScenario('waiters')({ ...drawn, durationMs: 5 * DURATION_MS }),
   messages: ({ seed }) => publishing(seed),

@@ -134,6 +134,11 @@ export const APPLICATIONS: readonly Mutant[] = [
     from: 'if (group.session !== null || group.entries.every(({ reads }) => reads))',
     to: 'if (!group.settled)',
   }),
+  mutant('application: an aborted pop of the library drops its element', 'pops', {
+    file: 'client/connection/pipeline.ts',
+    from: 'if (mayHaveRun && entry.mode === POP) this.#limitWait(entry)',
+    to: 'if (mayHaveRun && entry.mode === POP && entry.reads) this.#limitWait(entry)',
+  }),
   mutant('application: a lease outlasts its key', 'leases', {
     file: 'client/leases/lease.ts',
     from: ' - EARLY_MS - ',
@@ -146,7 +151,7 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: a waiter whose chain of predecessors breaks is the first', 'waiters', {
     file: 'client/leases/waiter.ts',
-    from: 'named || (await this.#findAhead(await this.#list()))',
+    from: 'named || (await this.#findAhead(await this.#retrying(() => this.#list())))',
     to: 'named',
   }),
   {

@@ -13,6 +13,7 @@ import { LibraryClient } from './library-client.ts'
 import { LocalReads } from './local-reads.ts'
 import { Messages } from './messages.ts'
 import { Mirrors } from './mirrors.ts'
+import { Pops } from './pops.ts'
 import { Queues } from './queues.ts'
 import { ReadOrder } from './read-order.ts'
 import { Failure, RedisClient, type RedisCommand, type Reply } from './redis-client.ts'
@@ -32,6 +33,7 @@ export type ScenarioName =
   | 'atomic'
   | 'transactions'
   | 'queues'
+  | 'pops'
   | 'leases'
   | 'waiters'
   | 'local'
@@ -89,6 +91,7 @@ export class Applications {
       atomic: new AtomicReads(),
       transactions: new Transactions(),
       queues: this.#queues,
+      pops: new Pops(),
       leases: new Leases(),
       waiters: new Waiters(world, this.#servers),
       local,

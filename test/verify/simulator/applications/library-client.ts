@@ -23,12 +23,14 @@ export class LibraryClient {
   /** The client; it is set by {@link connect}. */
   db!: Client<JsonStore>
   readonly hasSession: boolean
+  readonly requestTimeoutMs: number
   /** How often a request of this client was lost with its connection, or had an unknown outcome. */
   lostResponses = 0
 
   private constructor(host: Host, hasSession: boolean) {
     this.host = host
     this.hasSession = hasSession
+    this.requestTimeoutMs = Math.ceil(4 * host.world.options.requestTimeoutMs)
   }
 
   /** Resolves with null if no member accepts the client now. With `only`, the client uses no other URL. */
@@ -46,7 +48,7 @@ export class LibraryClient {
       client.db = await connectOn(platform, only ?? urls, {
         learn: only === undefined,
         session,
-        requestTimeoutMs: Math.ceil(4 * world.options.requestTimeoutMs),
+        requestTimeoutMs: client.requestTimeoutMs,
       })
       return client
     } catch (error) {

@@ -256,6 +256,14 @@ export const APPLICATIONS: readonly Scenario[] = [
     reaches: ['jobs delivered', 'jobs put back', 'blocked clients woken', ...sent('notice', 'noticeStatus')],
   },
   {
+    name: 'workers of the library are stopped, and outlast their timeout, while they pop tasks',
+    options: running(
+      { scenarios: ['pops'], redis: 0, library: 4, thinkMs: 0.1, delayMs: 10, breakMs: 3000 },
+      { durationMs: 4000, requestTimeoutMs: 300, faults: [isolate(1000, 0, 2500), isolate(1000, 1, 2500)] },
+    ),
+    reaches: ['tasks delivered after an abort', 'tasks delivered after the timeout'],
+  },
+  {
     name: 'clients publish through resets, crashes, cuts, an install and changes of epoch',
     options: publishing(1),
     reaches: ['messages delivered in order'],

@@ -1,0 +1,67 @@
+/**
+ * How everything that stays open, such as a wait for a lock or a feed's consumer, outlasts the failure of one call. It
+ * retries a transient error for as long as it is open, and reports every other error to the application.
+ */
+import { firstAborted, onAbort, type Signals } from '../../consensus/base/abort.ts'
+import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
+import { CommandError, ErrorCode } from '../../core/base/errors.ts'
+
+/**
+ * A call has used up its timeout, or lost its connection or a session that the client replaces. The code alone would
+ * not show that: `closed` may be about one replica or the client, and `unauthorized` about a moment or for good.
+ */
+export class TransientError extends CommandError {}
+
+/** The codes that an outage, a failover or overload causes. */
+const TRANSIENT: readonly ErrorCode[] = ['timeout', 'not_ready', 'clock', 'busy', 'result_gone']
+
+/** The codes with which a cluster turns this client away. */
+const REJECTIONS: readonly ErrorCode[] = ['unauthorized', 'forbidden', 'foreign_cluster']
+
+/** The mean pause before a retry. Most calls have waited for their timeout, but a full send queue refuses at once. */
+const PAUSE_MS = 200
+
+/** Whether a later call can succeed without an operator's help. */
+export function isTransient(error: unknown): boolean {
+  return error instanceof TransientError || (error instanceof CommandError && TRANSIENT.includes(error.code))
+}
+
+/** Whether the client has lost its credentials, a role or its cluster. */
+export function isRejection(error: unknown): boolean {
+  return error instanceof CommandError && REJECTIONS.includes(error.code) && !isTransient(error)
+}
+
+export function clientClosed(): CommandError {
+  return new CommandError(ErrorCode.closed, 'refused', 'the client is closed')
+}
+
+/**
+ * Calls `attempt` until it succeeds, or fails with an error that is not transient. When a signal aborts, it rejects at
+ * once with that signal's reason, and ignores the attempt in flight.
+ *
+ * @param attempt must be safe to repeat after an unknown outcome
+ * @param onRetry receives each transient error
+ */
+export function retrying<Result>(
+  runtime: Runtime,
+  signals: Signals,
+  attempt: () => Promise<Result>,
+  onRetry?: (error: CommandError) => void,
+): Promise<Result> {
+  const aborted = firstAborted(signals)
+  if (aborted !== undefined) return Promise.reject(aborted.reason)
+  const { promise, resolve, reject } = Promise.withResolvers<Result>()
+  let pause: Timer | undefined
+  const stopListening = onAbort(signals, ({ reason }) => {
+    pause?.cancel()
+    reject(reason)
+  })
+  const failed = (error: unknown) => {
+    if (!isTransient(error) || firstAborted(signals) !== undefined) return reject(error)
+    pause = runtime.after(PAUSE_MS * (0.5 + runtime.random()), run)
+    onRetry?.(error as CommandError)
+  }
+  const run = () => void attempt().then(resolve, failed)
+  run()
+  return promise.finally(stopListening)
+}
