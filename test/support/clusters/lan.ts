@@ -52,7 +52,7 @@ export function proposalsOnLan({
     sessions: { isUsed, ticks: 0 },
     incarnations: { clusterId: 'cluster' },
     expiries: { stampTime: () => null, before: () => null, checkFor: () => null },
-    backlogMemory: { isPaused: false },
+    backlogLimits: { isPaused: false },
     departures: { takeTurn: () => true },
     longCommands,
     outages: { isServing: true },

@@ -1,7 +1,7 @@
 import { type CheckpointAsk, Refuses } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
-import { isFar, type LagById } from '../member/backlog.ts'
+import { isFar, type LagById } from '../limits/backlog.ts'
 import type { Member } from '../member/member.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'

@@ -23,7 +23,7 @@ const SMALL_BYTES = 4 << 10
  * A write is refused because:
  * - the disk is nearly full (`member/space.ts`);
  * - the journal fills its share of the smallest disk (`journal-share.ts`);
- * - the backlog is far above its limit (`throttle.ts`), or above its memory (`backlog-memory.ts`);
+ * - the backlog is far above its limit, or above its memory (`backlog-limits.ts`);
  * - the session registry is full (`clients/session-sweeper.ts`).
  *
  * The limits on the size of the state and on the work of a command are not checked here, but when a group executes.

@@ -1,7 +1,6 @@
 import type { BudgetMetrics } from '../../flow/memory-budget.ts'
 import { METRICS } from '../../metrics/definitions.ts'
 import type { Metrics } from '../../metrics/metrics.ts'
-import { backlogBytes } from './backlog.ts'
 import type { Member } from './member.ts'
 
 /** The metrics of a member in its epoch. Responses to clients are counted separately, across epochs. */
@@ -20,7 +19,7 @@ export type MemberMetrics = Omit<
 export function metricsOf(member: Member): MemberMetrics {
   const ready = Number(member.notReady === null)
   const { core, executor, time, proposals, reads, checkpointer, catchUp, space, options } = member
-  const { backlogMemory, frames, transfers, steering, lag } = member
+  const { backlogLimits, frames, transfers, steering, lag } = member
   const { identity, journal, memoryLimit, maxAllowances, shares } = options
   const { fast, slow, recovered, noop, recoveries, falseSuspicions, deferred, drops } = core.counts
   const { reads: readKeys, readsWaited, readsBlocked } = core.counts
@@ -69,9 +68,9 @@ export function metricsOf(member: Member): MemberMetrics {
     callsFailed: Object.fromEntries(calls?.failed ?? []),
     callsExceeded: Object.fromEntries(calls?.exceeded ?? []),
     backlogInstances: core.backlog.instances,
-    backlogBytes: backlogBytes(member),
+    backlogBytes: backlogLimits.bytes,
     peerMemoryBytes:
-      backlogMemory.bytes +
+      backlogLimits.memoryBytes +
       (core.openBatches?.bytes ?? 0) +
       frames.queuedBytes +
       options.notices.bytes +

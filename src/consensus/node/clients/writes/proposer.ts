@@ -14,7 +14,7 @@ import { isCutOff } from '../../base/not-ready.ts'
 import { type GroupResponse, notReadyRefusal } from '../../base/requests.ts'
 import type { ClusterShares } from '../../base/shares.ts'
 import type { MemberParts, PartOptions } from '../../base/turn-part.ts'
-import type { BacklogMemory } from '../../limits/backlog-memory.ts'
+import type { BacklogLimits } from '../../limits/backlog-limits.ts'
 import type { BatchQueueParts } from './batches/batch-queue.ts'
 import { BatchQueue, type QueuedBatch } from './batches/batch-queue.ts'
 import { blockedKeys } from './batches/blocked-keys.ts'
@@ -53,7 +53,7 @@ export interface ProposerParts
   }
   readonly core: BatchQueueParts['core'] &
     Pick<CoreHandle, 'bootstrapped' | 'propose' | 'withdraw' | 'peers' | 'quorums'>
-  readonly backlogMemory: Pick<BacklogMemory, 'isPaused'>
+  readonly backlogLimits: Pick<BacklogLimits, 'isPaused'>
 }
 
 export type Flights = Pick<
@@ -136,8 +136,8 @@ export class Proposer {
    * then, so the batches that a commit needs are not dropped.
    */
   get #flightBytes(): number {
-    const { options, core, backlogMemory } = this.#member
-    return backlogMemory.isPaused ? 0 : options.shares.linkBytes(core.quorums.replicas)
+    const { options, core, backlogLimits } = this.#member
+    return backlogLimits.isPaused ? 0 : options.shares.linkBytes(core.quorums.replicas)
   }
 
   turn(nowMs: number): void {

@@ -1,0 +1,129 @@
+import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
+import { isFar } from './backlog.ts'
+import { Throttle } from './throttle.ts'
+import type { WriteLimits } from './write-limits.ts'
+
+/** The memory of an instance that has not executed, without its batch and its keys. */
+const OPEN_INSTANCE_BYTES = 512
+
+/** With a member down, the epoch rolls over from this fraction of the memory, so that no client has to wait. */
+const ROLLOVER = 3 / 4
+
+/** Members that keep up let the backlog be truncated within a few heartbeats. */
+const TRUNCATION_MS = 400
+
+/** While no rollover is possible, the memory is exceeded by this fraction in a minute, and then ever more slowly. */
+const STEP = 1 / 8
+
+/** Writes are throttled from this multiple of the operator's limit. The backlog then grows in steps of the limit. */
+const FREE_LIMITS = 2
+
+/** A brief excess of that is normal: if a rollover is possible, it happens within a few seconds. */
+const ROLLOVER_MS = 5000
+
+const CHECK_MS = 5
+
+interface BacklogLimitsParts extends MemberParts {
+  readonly options: PartOptions & {
+    /** Whether a state transfer postpones the rollover of the epoch. */
+    readonly listener: { isPostponed(): boolean }
+  }
+  /** `owedBytes` is the part of the journal that is retained only for members that have not executed it. */
+  readonly checkpointer: { readonly owedBytes: number; hasten(): void } | null
+  readonly limits: Pick<WriteLimits, 'maxWriteBytes'>
+}
+
+/**
+ * Bounds the backlog: the instances that are retained because some member has not executed them (protocol.md §11). A
+ * rollover to a new epoch discards it, but waits for a state transfer. There are two bounds:
+ *
+ * - Its memory has a share. Above that, no batch of clients is proposed until instances are truncated. If that takes
+ *   long, a member is down or lags: the epoch must roll over, and writes are throttled until it does.
+ * - Its whole size has the operator's limit. Far above that, writes are throttled while the rollover is postponed.
+ */
+export class BacklogLimits implements TurnPart {
+  /** The memory of the backlog at the member that needs the most for it, as of the last check. */
+  memoryBytes = 0
+  /** Whether the batches of clients must wait. */
+  isPaused = false
+  readonly #member: BacklogLimitsParts
+  readonly #memoryThrottle = new Throttle(TRUNCATION_MS)
+  readonly #sizeThrottle = new Throttle(ROLLOVER_MS)
+  /** The smallest lag of each lagging member since it was last down, by row. */
+  #minLags = new Map<number, number>()
+  #isAnyDown = false
+  #checkMs = 0
+  /** Whether the memory throttles writes, and when it last did not. */
+  #isThrottled = false
+  #freeMs = 0
+
+  constructor(member: BacklogLimitsParts) {
+    this.#member = member
+  }
+
+  /**
+   * The approximate size of the whole backlog: the conflict index, outcomes and batches in memory, and the part of the
+   * journal that is retained only for its batches.
+   */
+  get bytes(): number {
+    const { options, core, checkpointer } = this.#member
+    return options.engine.bytes + core.backlog.bytes + (checkpointer?.owedBytes ?? 0)
+  }
+
+  /** Whether only a rollover can free the memory in time. */
+  get needsRollover(): boolean {
+    const { shares, backlogLimitBytes } = this.#member.options
+    if (backlogLimitBytes === 0) return false
+    return this.#isThrottled || (this.#isAnyDown && this.memoryBytes > ROLLOVER * shares.backlogBytes)
+  }
+
+  turned(nowMs: number): void {
+    if (nowMs < this.#checkMs) return
+    this.#checkMs = nowMs + CHECK_MS
+    const { options, core, checkpointer } = this.#member
+    this.memoryBytes = options.engine.bytes + core.backlog.bytes + OPEN_INSTANCE_BYTES * this.#openInstances()
+    if (options.backlogLimitBytes === 0) return
+    this.#limitMemory(nowMs)
+    // Without a disk there are no rollovers.
+    if (checkpointer === null) return
+    this.#limitSize(nowMs)
+    // The rollover may be waiting for a checkpoint in progress.
+    if (this.needsRollover) checkpointer.hasten()
+  }
+
+  #limitMemory(nowMs: number): void {
+    const { options, limits } = this.#member
+    const shareBytes = options.shares.backlogBytes
+    const allowedBytes = this.#memoryThrottle.check(this.memoryBytes, shareBytes, STEP * shareBytes, nowMs)
+    this.#isThrottled = allowedBytes < Number.POSITIVE_INFINITY
+    if (!this.#isThrottled) this.#freeMs = nowMs
+    // The groups that were queued before would use up at once what the throttle allows in a long time.
+    const queueTimeoutMs = options.requestTimeoutMs / 2
+    const maxBytes = this.#isThrottled && nowMs - this.#freeMs <= queueTimeoutMs ? 0 : allowedBytes
+    limits.maxWriteBytes.memory = maxBytes
+    this.isPaused = this.#isThrottled ? maxBytes === 0 : this.memoryBytes > shareBytes
+  }
+
+  /** Unless a state transfer postpones the rollover, the epoch rolls over, or the failure to do so is logged. */
+  #limitSize(nowMs: number): void {
+    const { options, core, limits } = this.#member
+    const limitBytes = options.backlogLimitBytes
+    const bytes = options.listener.isPostponed() && core.lags.some(isFar) ? this.bytes : 0
+    limits.maxWriteBytes.backlog = this.#sizeThrottle.check(bytes, FREE_LIMITS * limitBytes, limitBytes, nowMs)
+  }
+
+  /** Estimates the most instances that a member has received and not executed: by how many its lag has grown. */
+  #openInstances(): number {
+    const { lags } = this.#member.core
+    const minLags = new Map<number, number>()
+    let most = 0
+    for (const { peer, isUp, instances } of lags) {
+      const minLag = isUp ? Math.min(instances, this.#minLags.get(peer) ?? instances) : instances
+      minLags.set(peer, minLag)
+      most = Math.max(most, instances - minLag)
+    }
+    this.#minLags = minLags
+    this.#isAnyDown = lags.some(({ isUp }) => !isUp)
+    return most
+  }
+}
