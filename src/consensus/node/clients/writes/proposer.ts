@@ -20,7 +20,7 @@ import { BatchQueue, type QueuedBatch } from './batches/batch-queue.ts'
 import { blockedKeys } from './batches/blocked-keys.ts'
 import { LargeWrites } from './batches/large-writes.ts'
 import { Overtaking } from './batches/overtaking.ts'
-import { Pacer, WIDE_WINDOWS, WINDOW } from './batches/pacer.ts'
+import { Pacer, WINDOW } from './batches/pacer.ts'
 import { awaitedPart, WITHDRAWN } from './batches/withdrawal.ts'
 import type { ForwarderParts } from './conflicts/forwarder.ts'
 import { Forwarder } from './conflicts/forwarder.ts'
@@ -342,14 +342,11 @@ export class Proposer {
     return { bytes: 1.5 * maxBytes - Math.min(work, maxBytes), flightMs }
   }
 
-  /** Whether a free batch may be proposed. One window always remains for held batches. */
+  /** Whether the first free batch may be proposed. */
   #mayPropose(nowMs: number): boolean {
     if (!this.#isFirstAdmitted && !this.#isFirstExempt) return false
-    const window = this.#window
-    const count = this.#running.size - this.held.running
-    if (count < window) return true
-    const size = WIDE_WINDOWS * window - Math.max(this.held.running, window)
-    return this.#pacer.allows(count, size, this.#member.core.peers.floorMs, nowMs)
+    const held = this.held.running
+    return this.#pacer.mayPropose(this.#running.size - held, held, this.#window, this.#member.core.peers.floorMs, nowMs)
   }
 
   /** Whether admission control has room for the first free batch. */

@@ -2,7 +2,7 @@ import { OPEN_PER_ROW } from '../../../../../core/protocol/liveness.ts'
 import type { MemberParts, PartOptions } from '../../../base/turn-part.ts'
 
 /** Across regions, the own unexecuted instances are limited to this many windows. */
-export const WIDE_WINDOWS = 4
+const WIDE_WINDOWS = 4
 
 /**
  * The maximum number of own unexecuted instances on a LAN, of free batches and separately of held ones; further
@@ -30,6 +30,17 @@ export class Pacer {
 
   constructor(member: PacerParts) {
     this.#member = member
+  }
+
+  /**
+   * Returns whether one more batch of a kind, free or held, may be proposed now. Each kind has one window to itself,
+   * and across regions they share the others.
+   *
+   * @param count the unexecuted instances of this kind; `otherCount` is those of the other kind
+   * @param flightMs the round trip to the nearest majority; 0 on a LAN
+   */
+  mayPropose(count: number, otherCount: number, window: number, flightMs: number, nowMs: number): boolean {
+    return count < window || this.allows(count, WIDE_WINDOWS * window - Math.max(otherCount, window), flightMs, nowMs)
   }
 
   /**

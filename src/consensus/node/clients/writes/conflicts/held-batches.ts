@@ -7,7 +7,7 @@ import { Admission, type Gate } from '../../../../flow/admission.ts'
 import type { MemberParts, PartOptions } from '../../../base/turn-part.ts'
 import { type QueuedBatch, queuedBatch } from '../batches/batch-queue.ts'
 import { type FullBatch, isFullBatch } from '../batches/batching.ts'
-import { Pacer, WIDE_WINDOWS } from '../batches/pacer.ts'
+import { Pacer } from '../batches/pacer.ts'
 import { joinBatches, type Part, splitBatch } from '../batches/splitting.ts'
 import type { Forwarder } from './forwarder.ts'
 import type { Steering } from './steering.ts'
@@ -223,9 +223,8 @@ export class HeldBatches {
 
   #mayPropose(nowMs: number): boolean {
     const { window, running } = this.#options
-    const { steering } = this.#member
-    const size = WIDE_WINDOWS * window - Math.max(running.size - this.running, window)
-    return this.running < window || this.#proposing.allows(this.running, size, steering.peers.floorMs, nowMs)
+    const { floorMs } = this.#member.steering.peers
+    return this.#proposing.mayPropose(this.running, running.size - this.running, window, floorMs, nowMs)
   }
 
   /** Returns the footprints of the unexecuted own instances that a waiting batch could overtake if forwarded. */
