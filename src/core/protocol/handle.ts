@@ -53,7 +53,7 @@ export interface CoreHandle
   extends CoreStatus,
     View<Core, 'restore' | 'replay' | 'start' | 'markBootstrapped' | 'confirmState'>,
     View<Core, 'advance' | 'tick' | 'beginCalm' | 'endCalm' | 'worked' | 'discount' | 'take' | 'markExecuted'>,
-    View<Core, 'receive' | 'learnFootprint' | 'linkUp' | 'linkDown' | 'linksBehind'>,
+    View<Core, 'receive' | 'learnFootprint' | 'linkUp' | 'linkDown' | 'linksCongested'>,
     View<Core, 'durable' | 'afterDurable' | 'journalNow' | 'recordSums' | 'flushLazyRecords'>,
     View<Core, 'withdraw' | 'read' | 'readUpTo'>,
     View<Core, 'snapshot' | 'install' | 'settled' | 'refusedCheckpoint' | 'leaveToCheckpoints'> {

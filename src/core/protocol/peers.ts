@@ -96,7 +96,7 @@ export interface Peer {
   /** The smoothed time that the peer takes to respond to a PreAccept, including its disk, in ms; 0 until it has. */
   responseMs: number
   /** Whether the peer responds more slowly than a local write takes, so that fast commits do not wait for it. */
-  isLate: boolean
+  respondsLate: boolean
   /** Whether a thrifty instance has timed out on the peer, and no PreAcceptOk of it has been in time since. */
   isOverdue: boolean
   /** The timestamp in the peer's latest heartbeat; 0 until the first heartbeat on the current link. */
@@ -145,7 +145,7 @@ export const MIN_ROUND_TRIPS = 8
 export class Peers {
   readonly others: readonly Peer[]
   /** The peers with congested links. Messages that may still be in flight to them are not resent. */
-  behind: Votes = 0
+  congested: Votes = 0
   /** The round trip to the nearest majority, in ms. It is 0 on a LAN, and until it has been measured. */
   floorMs = 0
   readonly #peers: readonly Peer[]
@@ -166,7 +166,7 @@ export class Peers {
       forwardingCost: 0,
       fullForwardingMs: 0,
       responseMs: 0,
-      isLate: false,
+      respondsLate: false,
       isOverdue: false,
       sentMs: 0,
       heartbeatMs: 0,
@@ -224,7 +224,7 @@ export class Peers {
   awaiting(sentMs: number): Votes {
     let reached: Votes = 0
     for (const { id, linkedMs } of this.others) if (linkedMs <= sentMs) reached = addVote(reached, id)
-    return this.behind & reached
+    return this.congested & reached
   }
 
   /** The longest round-trip time to a peer that is up, in ms; 0 until one is measured. */

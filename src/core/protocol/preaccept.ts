@@ -140,7 +140,7 @@ export function onPreAcceptOk(context: Context, from: number, message: PreAccept
   const instance = context.find(message.row, message.slot)
   if (instance === undefined) return
   const { attempt, writing } = instance
-  if (attempt?.kind === 'preAccepting' || writing !== null) context.peers.of(from).isLate = false
+  if (attempt?.kind === 'preAccepting' || writing !== null) context.peers.of(from).respondsLate = false
   if (attempt?.kind === 'preAccepting') return countPreAccept(context, instance, attempt, from, message)
   // A later Accept also needs to know which replicas have the batch.
   if (attempt !== null) attempt.holders = addVote(attempt.holders, from)

@@ -25,13 +25,13 @@ export function awaitsWideQuorum(context: Context, instance: Instance, attempt: 
   const { recordMs } = context.timing
   const waitedMs = context.nowMs - attempt.sentMs
   const near = context.peers.others.filter(
-    (peer) => awaited(attempt, peer) && !peer.isLate && peer.roundTripMs - waitedMs <= recordMs,
+    (peer) => awaited(attempt, peer) && !peer.respondsLate && peer.roundTripMs - waitedMs <= recordMs,
   )
   if (countVotes(attempt.equal) + near.length < context.quorums.wide) return false
   const latestMs = context.nowMs + recordMs
   attempt.deadlineMs = attempt.deadlineMs === 0 ? latestMs : Math.min(attempt.deadlineMs, latestMs)
   if (context.nowMs >= attempt.deadlineMs) {
-    for (const peer of near) peer.isLate = true
+    for (const peer of near) peer.respondsLate = true
     return false
   }
   context.timedAttempts.add(instance)

@@ -29,7 +29,7 @@ export function mayRespondToAsk(context: Context, peer: number): boolean {
  */
 export function mayRepeat({ peers, nowMs }: Context, id: number): boolean {
   const peer = peers.of(id)
-  if (hasVote(peers.behind, id) && nowMs < peer.repeatedMs + peer.roundTripMs) return false
+  if (hasVote(peers.congested, id) && nowMs < peer.repeatedMs + peer.roundTripMs) return false
   peer.repeatedMs = nowMs
   return true
 }

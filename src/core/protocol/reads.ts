@@ -321,5 +321,5 @@ export function probePeer(context: Context, to: number): void {
 }
 
 function probeAgain(context: Context, { probe, responded }: OpenProbe, to: number): void {
-  if (!hasVote(responded | context.peers.behind, to)) context.sendNow(to, probe)
+  if (!hasVote(responded | context.peers.congested, to)) context.sendNow(to, probe)
 }

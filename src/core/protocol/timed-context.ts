@@ -150,7 +150,7 @@ export class TimedContext extends Context {
   }
 
   /** Sets the peers whose links are congested. Messages that may still be in flight to them are not resent. */
-  linksBehind(peers: Votes): void {
-    this.peers.behind = peers
+  linksCongested(peers: Votes): void {
+    this.peers.congested = peers
   }
 }

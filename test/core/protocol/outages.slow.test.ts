@@ -139,11 +139,11 @@ each('a message that is still in flight to a peer is not resent', (maker) => {
       cluster.replica(0).tick()
     }
   }
-  cluster.replica(0).core.linksBehind(1 << 1)
+  cluster.replica(0).core.linksCongested(1 << 1)
   wait(3000)
   assert.is(cluster.find({ type: preAccept, to: 1 }).length, 1)
   assert.ok(cluster.find({ type: preAccept, to: 2 }).length > 1)
-  cluster.replica(0).core.linksBehind(0)
+  cluster.replica(0).core.linksCongested(0)
   wait(3000)
   assert.ok(cluster.find({ type: preAccept, to: 1 }).length > 1)
 })
@@ -154,7 +154,7 @@ each('the open instances of a replica that is down are decided while the other l
   for (const sent of cluster.find({ type: preAccept })) cluster.deliver(sent)
   cluster.messages = []
   cluster.crash(2)
-  for (const id of [0, 1]) cluster.replica(id).core.linksBehind(~0)
+  for (const id of [0, 1]) cluster.replica(id).core.linksCongested(~0)
   cluster.run(() => [0, 1].every((id) => cluster.replica(id).core.instance(2, 1)?.committed === true), 1000)
   cluster.check()
 })
@@ -168,7 +168,7 @@ each('messages lost with a link are resent, although the new link is congested a
   cluster.nowMs += 10
   cluster.replica(0).tick()
   for (const peer of [1, 2]) core.linkUp(peer)
-  core.linksBehind(~0)
+  core.linksCongested(~0)
   cluster.run(() => core.instance(0, 1)?.committed === true, 2000)
 })
 
@@ -177,7 +177,7 @@ each('a replica that lacks commits gets them while the links to it are full', (m
   cluster.replica(0).propose(batch('0.1', 'a'))
   cluster.deliverAll(({ to }) => to !== 2)
   cluster.messages = []
-  for (const id of [0, 1]) cluster.replica(id).core.linksBehind(~0)
+  for (const id of [0, 1]) cluster.replica(id).core.linksCongested(~0)
   cluster.run(() => cluster.replica(2).core.instance(0, 1)?.committed === true, 2000)
 })
 

@@ -88,8 +88,8 @@ export interface NetworkOptions {
   readonly bytesPerMs: number
   /** A larger batch uses the bulk connection of its link. */
   readonly largeBytes: number
-  /** A link with `behindBytes` in flight is congested; one that exceeds the next limit is closed. */
-  readonly behindBytes: number
+  /** A link with `congestedBytes` in flight is congested; one that exceeds the next limit is closed. */
+  readonly congestedBytes: number
   readonly mostBufferedBytes: number
   /** The probability that a Recover is late, or lost, on its way to the coordinator of its instance. */
   readonly deaf: number
@@ -269,7 +269,7 @@ function withBackups(options: Options, random: Random): Options {
       farMs,
       distanceMs: Math.min(network.distanceMs, 5),
       jitterMs: Math.min(network.jitterMs, 1),
-      behindBytes: network.behindBytes + idleBytes,
+      congestedBytes: network.congestedBytes + idleBytes,
       mostBufferedBytes: network.mostBufferedBytes + idleBytes,
     },
     disk: { ...disk, maxMs: Math.min(disk.maxMs, disk.minMs + 2) },
@@ -457,15 +457,20 @@ function drawNetwork(random: Random, duel: boolean): Omit<NetworkOptions, keyof 
   }
 }
 
-type Bandwidth = Pick<NetworkOptions, 'bytesPerMs' | 'behindBytes' | 'mostBufferedBytes'>
+type Bandwidth = Pick<NetworkOptions, 'bytesPerMs' | 'congestedBytes' | 'mostBufferedBytes'>
 
 /**
  * In an eighth of the runs links are so slow that frames queue; the limits in bytes are then as small as the frames.
  */
 function drawBandwidth(random: Random): Bandwidth {
-  if (random.chance(7 / 8)) return { bytesPerMs: 0, behindBytes: 256 << 10, mostBufferedBytes: MAX_BACKPRESSURE_BYTES }
-  const behindBytes = random.pick([1 << 10, 4 << 10])
-  return { bytesPerMs: random.pick([5, 20, 100]), behindBytes, mostBufferedBytes: behindBytes * random.pick([2, 16]) }
+  if (random.chance(7 / 8))
+    return { bytesPerMs: 0, congestedBytes: 256 << 10, mostBufferedBytes: MAX_BACKPRESSURE_BYTES }
+  const congestedBytes = random.pick([1 << 10, 4 << 10])
+  return {
+    bytesPerMs: random.pick([5, 20, 100]),
+    congestedBytes,
+    mostBufferedBytes: congestedBytes * random.pick([2, 16]),
+  }
 }
 
 function drawDisk(random: Random): DiskOptions {

@@ -18,7 +18,7 @@ import { inSlices } from './slices.ts'
 import { STATE_SECTIONS } from './write-checkpoint.ts'
 
 /** How long to wait after a peer reports a needed instance as truncated: another peer may still supply it. */
-const BEHIND_MS = 1000
+const TRUNCATED_WAIT_MS = 1000
 
 /** The delay before retrying a checkpoint that failed or that another install aborted. */
 const SETTLE_MS = 100
@@ -64,8 +64,8 @@ export class CatchUp implements TurnPart {
   #overtaken = false
   #isLoading = false
   #installed = 0
-  /** The time at which this replica fell behind, in ms; null if it is not behind. */
-  #behindMs: number | null = null
+  /** Since when a peer has reported a needed instance as truncated, in ms; null if none does. */
+  #truncatedSinceMs: number | null = null
 
   constructor(member: CatchUpParts, store: CheckpointStore, checkpointer: Checkpointer) {
     const { core, frames } = member
@@ -169,11 +169,11 @@ export class CatchUp implements TurnPart {
     const { executor } = this.#member
     const { machine } = this.#member.options
     this.#sender.poll(nowMs)
-    const isBehind = this.#isBehind
-    if (isBehind) this.#setPaused(true)
+    const needsCheckpoint = this.#needsCheckpoint
+    if (needsCheckpoint) this.#setPaused(true)
     // The request includes the executed set, so a component in progress must finish first.
     if (!executor.paused || !executor.betweenComponents) return
-    this.#fetcher.poll(nowMs, isBehind)
+    this.#fetcher.poll(nowMs, needsCheckpoint)
     if (this.#fetcher.active) return
     // After a failed load, the fetcher tries other checkpoints. If it gives up, no state is left to continue with.
     if (machine.isReleased) this.#member.fail(new EpaxosError(ErrorCode.storage, ABANDONED))
@@ -208,12 +208,12 @@ export class CatchUp implements TurnPart {
     this.#sender.stop()
   }
 
-  get #isBehind(): boolean {
+  get #needsCheckpoint(): boolean {
     const nowMs = this.#member.options.clock.now()
     if (this.#member.executor.closed || this.#overtaken) return false
-    if (this.#member.core.peersWithCheckpoint.length === 0) this.#behindMs = null
-    else this.#behindMs ??= nowMs
-    return this.#behindMs !== null && nowMs - this.#behindMs >= BEHIND_MS
+    if (this.#member.core.peersWithCheckpoint.length === 0) this.#truncatedSinceMs = null
+    else this.#truncatedSinceMs ??= nowMs
+    return this.#truncatedSinceMs !== null && nowMs - this.#truncatedSinceMs >= TRUNCATED_WAIT_MS
   }
 
   get #executed(): Executed {

@@ -9,7 +9,7 @@ const TRIM_MS = 1000
 interface TrimmerOptions {
   readonly core: CoreHandle
   readonly journal: Journal
-  readonly share: Pick<JournalShare, 'findLate' | 'neededByLearner'>
+  readonly share: Pick<JournalShare, 'findBehindInTime' | 'neededByLearner'>
   readonly limits: Pick<CheckpointLimits, 'longFactor'>
 }
 
@@ -50,7 +50,7 @@ export class JournalTrimmer {
     const upTo = Math.min(number, this.owedFrom - 1, neededFrom - 1)
     if (upTo > this.#trimmedTo) journal.trim(upTo + 1)
     this.#trimmedTo = upTo
-    share.findLate(nowMs)
+    share.findBehindInTime(nowMs)
     if (this.owedFrom > number) this.#unowedExecutionMs = executionMs
     const isSlow = executionMs - this.#unowedExecutionMs > limits.longFactor * dueExecutionMs
     core.leaveToCheckpoints(isSlow || journal.bytes > limits.longFactor * dueBytes ? number : 0)

@@ -1,7 +1,7 @@
 import { type CheckpointAsk, Refuses } from '../../../core/protocol/messages.ts'
 import type { Clock } from '../../base/clock.ts'
 import type { Logger } from '../base/logger.ts'
-import { isFar, type LagById } from '../limits/backlog.ts'
+import { growsBacklog, type LagById } from '../limits/backlog.ts'
 import type { Member } from '../member/member.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
@@ -129,7 +129,7 @@ export class EpochRollover {
     const nowMs = clock.now()
     const kept = node.member?.backlog ?? null
     if (kept === null) return
-    const far = kept.lags.filter(isFar)
+    const far = kept.lags.filter(growsBacklog)
     this.#trackRejoins(far, nowMs)
     const isTransferringHere = isTransferring()
     // A peer that waits for a checkpoint which is still being written cannot make progress, so it does not time out.

@@ -1,18 +1,21 @@
 import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
-import { isFar } from './backlog.ts'
+import { growsBacklog } from './backlog.ts'
 import { Throttle } from './throttle.ts'
 import type { WriteLimits } from './write-limits.ts'
 
 /** The memory of an instance that has not executed, without its batch and its keys. */
 const OPEN_INSTANCE_BYTES = 512
 
-/** With a member down, the epoch rolls over from this fraction of the memory, so that no client has to wait. */
+/**
+ * With a member down, the epoch rolls over once the backlog takes this fraction of its share of the memory, so that no
+ * client has to wait.
+ */
 const ROLLOVER = 3 / 4
 
-/** Members that keep up let the backlog be truncated within a few heartbeats. */
+/** An excess of memory throttles writes only after this long. If all members keep up, it is truncated sooner. */
 const TRUNCATION_MS = 400
 
-/** While no rollover is possible, the memory is exceeded by this fraction in a minute, and then ever more slowly. */
+/** While no rollover is possible, the backlog may exceed its share by this fraction in a minute, then more slowly. */
 const STEP = 1 / 8
 
 /** Writes are throttled from this multiple of the operator's limit. The backlog then grows in steps of the limit. */
@@ -97,7 +100,8 @@ export class BacklogLimits implements TurnPart {
     const allowedBytes = this.#memoryThrottle.check(this.memoryBytes, shareBytes, STEP * shareBytes, nowMs)
     this.#isThrottled = allowedBytes < Number.POSITIVE_INFINITY
     if (!this.#isThrottled) this.#freeMs = nowMs
-    // The groups that were queued before would use up at once what the throttle allows in a long time.
+    // When throttling begins, nothing is allowed until the queued groups have timed out. They would otherwise use up at
+    // once what the throttle allows in a long time.
     const queueTimeoutMs = options.requestTimeoutMs / 2
     const maxBytes = this.#isThrottled && nowMs - this.#freeMs <= queueTimeoutMs ? 0 : allowedBytes
     limits.maxWriteBytes.memory = maxBytes
@@ -108,7 +112,7 @@ export class BacklogLimits implements TurnPart {
   #limitSize(nowMs: number): void {
     const { options, core, limits } = this.#member
     const limitBytes = options.backlogLimitBytes
-    const bytes = options.listener.isPostponed() && core.lags.some(isFar) ? this.bytes : 0
+    const bytes = options.listener.isPostponed() && core.lags.some(growsBacklog) ? this.bytes : 0
     limits.maxWriteBytes.backlog = this.#sizeThrottle.check(bytes, FREE_LIMITS * limitBytes, limitBytes, nowMs)
   }
 

@@ -15,14 +15,14 @@ export interface Backlog {
   readonly lags: readonly LagById[]
 }
 
-/** A {@link Lag} with the id of its member, which outlasts the epoch, instead of the row. */
+/** How far a member lags. It is named by its id, which unlike its row stays the same in the next epoch. */
 export interface LagById extends Omit<Lag, 'peer'> {
   readonly id: number
-  /** See `JournalShare.late`. */
-  readonly isLate?: boolean
+  /** Whether it has not executed what this replica had executed a second ago, however few instances that is. */
+  readonly isBehindInTime?: boolean
 }
 
-/** Whether a member is down or lags so far that the backlog keeps growing. */
-export function isFar({ isUp, isLate = false, instances }: Omit<LagById, 'id'>): boolean {
-  return !isUp || isLate || instances > NEAR_INSTANCES
+/** Whether a member is down, or so far behind in time or in instances that the backlog keeps growing. */
+export function growsBacklog({ isUp, isBehindInTime = false, instances }: Omit<LagById, 'id'>): boolean {
+  return !isUp || isBehindInTime || instances > NEAR_INSTANCES
 }

@@ -16,8 +16,8 @@ const OVERDUE = 7 / 8
 /** While throttled, each member accepts large writes for this fraction of the journal's share per second. */
 const THROTTLED_RATE = 1 / 256
 
-/** A member is late if it has not executed what this replica had executed this long ago. */
-const LATE_MS = 1000
+/** A member is behind in time if it has not executed what this replica had executed this long ago. */
+const BEHIND_MS = 1000
 
 export interface JournalShareParts extends MemberParts {
   readonly options: PartOptions & {
@@ -38,22 +38,22 @@ export interface JournalShareParts extends MemberParts {
  * own journal with the shares of the others.
  *
  * While a majority is healthy, only the shares of its members throttle or stop writes. A healthy member is up, not
- * late, and has a disk that is large enough for the data. The other members are protected by a rollover to a new epoch,
- * after which they journal nothing until they have fetched a checkpoint.
+ * behind in time, and has a disk that is large enough for the data. The other members are protected by a rollover to a
+ * new epoch, after which they journal nothing until they have fetched a checkpoint.
  *
  * A member whose disk is too small for the data is undersized. It may have no space for a checkpoint, and then cannot
  * trim its journal when the others do. While no majority is up without it, its share is therefore not raised, and its
  * refusal of writes applies to all members.
  *
- * For that rule, a late member counts as up. A heartbeat does not say why a member refuses writes. So if such a needed
- * member only drains its clients before a shutdown, that stops all writes too.
+ * For that rule, a member that is behind in time counts as up. A heartbeat does not say why a member refuses writes. So
+ * if such a needed member only drains its clients before a shutdown, that stops all writes too.
  */
 export class JournalShare {
   /**
-   * The rows of the members that are late by {@link LATE_MS}. Time decides that, because a lag of few instances can
+   * The rows of the members that are behind by {@link BEHIND_MS}. Time decides that, because a lag of few instances can
    * still be many bytes.
    */
-  late: readonly number[] = []
+  behindInTime: readonly number[] = []
   isThrottled = false
   readonly #member: JournalShareParts
   readonly #journal: Journal
@@ -78,15 +78,17 @@ export class JournalShare {
   }
 
   /**
-   * Updates {@link late}. It is called after each trim of the journal, so that a member that has caught up limits
-   * writes again only when the journal that was kept for it is gone.
+   * Updates {@link behindInTime}. It is called after each trim of the journal, so that a member that has caught up
+   * limits writes again only when the journal that was kept for it is gone.
    */
-  findLate(nowMs: number): void {
+  findBehindInTime(nowMs: number): void {
     const { executed, ms } = this.#sample
-    if (nowMs < ms + LATE_MS) return
+    if (nowMs < ms + BEHIND_MS) return
     const { core } = this.#member
-    const late = core.peers.others.filter((peer) => executed.some((slot, row) => slot > (peer.executed[row] as number)))
-    this.late = late.map(({ id }) => id)
+    const behind = core.peers.others.filter((peer) =>
+      executed.some((slot, row) => slot > (peer.executed[row] as number)),
+    )
+    this.behindInTime = behind.map(({ id }) => id)
     this.#sample = { executed: core.executed.vector, ms: nowMs }
   }
 
@@ -109,7 +111,7 @@ export class JournalShare {
 
     const { members } = identity.members
     const up = this.#up
-    const current = up.filter((member) => !this.late.includes(members.indexOf(member)))
+    const current = up.filter((member) => !this.behindInTime.includes(members.indexOf(member)))
     const healthy = current.filter(({ id }) => !memoryLimit.undersized.includes(id))
     const isMajority = healthy.length >= core.quorums.slow
     const shareOf = (some: readonly MemberInfo[]) =>

@@ -6,7 +6,8 @@ import type { MemberParts } from '../base/turn-part.ts'
  */
 const MAX_SLOWDOWN = 10
 
-const WORK_PER_MS = 1e6
+/** State machines meter their work in ns. */
+const NS_PER_MS = 1e6
 
 /** At most this many ms of CPU time count towards explaining a gap between two turns. */
 const MAX_CPU_MS = 2000
@@ -222,7 +223,7 @@ export class LongCommands {
   ended(work: number, startMs: number): void {
     const nowMs = this.#member.options.clock.now()
     if (this.#explainedMs === 0) this.#idleMs = Math.max(0, startMs - this.awakeMs)
-    this.#discount(nowMs - Math.max(startMs, this.#accountedMs), (MAX_SLOWDOWN * work) / WORK_PER_MS, nowMs)
+    this.#discount(nowMs - Math.max(startMs, this.#accountedMs), (MAX_SLOWDOWN * work) / NS_PER_MS, nowMs)
     this.quietUntilMs = 0
     if (!this.isYielding) this.#yield()
   }

@@ -73,8 +73,8 @@ export interface NodeOptions {
    * it is while conflicts are frequent, which the argument tells.
    */
   readonly isThrifty?: (isFrequent: boolean) => boolean
-  /** A link with this many unsent bytes counts as congested; `BEHIND_BYTES` by default. */
-  readonly behindBytes?: number
+  /** A link with this many unsent bytes counts as congested; `CONGESTED_BYTES` by default. */
+  readonly congestedBytes?: number
   /**
    * A batch above this size uses the second connection of a link, so that it delays nothing; `LARGE_BATCH_BYTES` by
    * default, less in simulations.

@@ -16,15 +16,15 @@ export interface PeerFramesParts {
     readonly identity: { readonly members: Membership }
     readonly transport: Pick<Transport, 'send' | 'buffered'>
     readonly shares: Pick<ClusterShares, 'linkBytes'>
-    /** A link with this many unsent bytes is congested, which is called behind; {@link BEHIND_BYTES} by default. */
-    readonly behindBytes?: number
+    /** A link with this many unsent bytes is congested; {@link CONGESTED_BYTES} by default. */
+    readonly congestedBytes?: number
   }
   readonly transfers: Pick<Transfers, 'route' | 'send' | 'bytesInFlight'>
   readonly drops: Pick<DropCounter, 'add'>
 }
 
 /** A slow network sends this much in a few ms. */
-export const BEHIND_BYTES = 64 << 10
+export const CONGESTED_BYTES = 64 << 10
 
 /** A link has a bulk connection for large batches, and a main one, which may always use this fraction of its memory. */
 const MIN_MAIN_SHARE = 1 / 8
@@ -65,11 +65,11 @@ export class PeerFrames {
   }
 
   /** The peers whose links have a large send queue. */
-  get behind(): Votes {
-    const { transport, behindBytes = BEHIND_BYTES } = this.#member.options
+  get congested(): Votes {
+    const { transport, congestedBytes = CONGESTED_BYTES } = this.#member.options
     let rows = 0
     for (const [row, { id }] of this.#members.members.entries()) {
-      if (transport.buffered(id) > behindBytes) rows = addVote(rows, row)
+      if (transport.buffered(id) > congestedBytes) rows = addVote(rows, row)
     }
     return rows
   }

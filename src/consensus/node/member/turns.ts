@@ -242,7 +242,7 @@ export class Turns {
     const { core, executor, frames, reads, options } = this.#member
     const isCheck = core.isCheckDue(nowMs)
     if (isCheck) {
-      core.linksBehind(frames.behind)
+      core.linksCongested(frames.congested)
       options.memoryBudget.scheduler.scarcity.update(this.#backpressure.check(core, executor.pending, nowMs))
     }
     core.tick(nowMs)

@@ -28,7 +28,7 @@ function framesOn(
   add: DropCounter['add'] = () => assert.unreachable(),
 ): PeerFrames {
   return new PeerFrames({
-    options: { identity: { members: members(3) }, transport, shares: { linkBytes }, behindBytes: 1000 },
+    options: { identity: { members: members(3) }, transport, shares: { linkBytes }, congestedBytes: 1000 },
     transfers: { route: (_, message) => message, send() {}, bytesInFlight: () => 0 },
     drops: { add },
   })

@@ -125,7 +125,7 @@ export class NoticeWorld {
     const identity = { id, members: membership }
     const frames = new PeerFrames({
       transfers: { route: (_, message) => message, send() {}, bytesInFlight: () => 0 },
-      options: { identity, transport, shares: { linkBytes: () => Number.POSITIVE_INFINITY }, behindBytes: 0 },
+      options: { identity, transport, shares: { linkBytes: () => Number.POSITIVE_INFINITY }, congestedBytes: 0 },
       drops: { add },
     })
     process.frames = frames

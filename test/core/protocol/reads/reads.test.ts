@@ -292,7 +292,7 @@ test('a lost probe is resent to the peers that have not responded, periodically 
   story.at(0).tick()
   assert.equal(resent(), [3, 2, 3, 4])
   story.lose()
-  story.at(0).core.linksBehind(1 << 4)
+  story.at(0).core.linksCongested(1 << 4)
   cluster.nowMs += DEFAULT_TIMING.checkIntervalMs
   story.at(0).tick()
   assert.equal(resent(), [2, 3])

@@ -256,7 +256,7 @@ export const RECOVERY: readonly Mutant[] = [
       {
         file: 'core/protocol/recover.ts',
         from: 'bytes > SHORT_BYTES && !mayRepeat(context, from)',
-        to: 'bytes > 0 && (context.peers.behind & (1 << from)) !== 0',
+        to: 'bytes > 0 && (context.peers.congested & (1 << from)) !== 0',
       },
     ],
     detector: { by: 'test', file: 'core/protocol/outages.slow.test.ts', isFull: true },

@@ -1,6 +1,6 @@
 import { SESSION_LIMITS } from '../../../../src/consensus/execution/sweep.ts'
 import { SESSION_TTL_MS, UPGRADE_AFTER_MS } from '../../../../src/consensus/node/base/requests.ts'
-import { BEHIND_BYTES } from '../../../../src/consensus/node/member/peer-frames.ts'
+import { CONGESTED_BYTES } from '../../../../src/consensus/node/member/peer-frames.ts'
 import { MAX_BACKPRESSURE_BYTES } from '../../../../src/consensus/transport/transport.ts'
 import { LARGE_BATCH_BYTES } from '../../../../src/core/protocol/messages.ts'
 import { quorums } from '../../../../src/core/protocol/quorums.ts'
@@ -73,7 +73,7 @@ export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Opti
       lostCommit: 0,
       lostOk: 0,
       bytesPerMs: 0,
-      behindBytes: BEHIND_BYTES,
+      congestedBytes: CONGESTED_BYTES,
       largeBytes: LARGE_BATCH_BYTES,
       mostBufferedBytes: MAX_BACKPRESSURE_BYTES,
     },

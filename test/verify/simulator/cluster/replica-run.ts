@@ -188,7 +188,7 @@ export class ReplicaRun {
         // The threshold is lower than the shipped one, so that many ordinary runs forward batches too.
         wideAreaMs: 5,
         ...(options.thrifty !== null && { isThrifty: this.#isThrifty(options.thrifty) }),
-        behindBytes: options.network.behindBytes,
+        congestedBytes: options.network.congestedBytes,
         largeBytes: options.network.largeBytes,
         ...limitsOf(world, id),
         ...sharesOf(world, id, directory.space),

@@ -256,7 +256,7 @@ export class RunWatch {
           this.#world.trace.bytes(bytes)
         },
         buffered: (bytes) => {
-          if (bytes > options.network.behindBytes) counters.add('links behind')
+          if (bytes > options.network.congestedBytes) counters.add('links behind')
         },
         overflowed: () => counters.add('links closed by their backlog'),
         expanded: () => counters.add('frames as differences'),

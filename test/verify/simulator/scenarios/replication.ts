@@ -90,7 +90,7 @@ export const REPLICATION: readonly Scenario[] = [
     options: scripted({
       durationMs: 1500,
       clients: { count: 6, window: 16, thinkMs: 0, operations: 60 },
-      network: { bytesPerMs: 5, behindBytes: 1 << 10, mostBufferedBytes: 2 << 10 },
+      network: { bytesPerMs: 5, congestedBytes: 1 << 10, mostBufferedBytes: 2 << 10 },
     }),
     reaches: ['links behind', 'links closed by their backlog'],
   },

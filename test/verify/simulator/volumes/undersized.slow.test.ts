@@ -141,7 +141,7 @@ test('it stops no writes while a healthy member is late', async () => {
   const share = cluster.replica(0).runner?.member.checkpointer?.share
   // These overwrites exceed a quarter of the small volume, and leave it space to vote.
   assert.is(await cluster.overwrite([0], 80), 80)
-  assert.equal(share?.late, [1])
+  assert.equal(share?.behindInTime, [1])
 })
 
 test('a majority of such volumes binds the cluster, whose data can be deleted', async () => {

@@ -32,7 +32,7 @@ export class VolumeCluster {
     const quiet = quietOptions(volumesMib.length, { backlogLimitBytes: 2 ** 30 })
     const checkpoints = { ...CHECKPOINT_LIMITS, minBytes: MIB / 2, sliceBytes: 8000, bytesPerMs: 250 }
     const space = { nearlyFullBytes: MIB, fullBytes: MIB / 2 }
-    const network = { ...quiet.network, behindBytes: 100_000 }
+    const network = { ...quiet.network, congestedBytes: 100_000 }
     const bytesPerMs = (_: number, to: number) => this.bandwidths.get(to) ?? Number.POSITIVE_INFINITY
     this.world = new World(
       { ...quiet, seed, machine: 'kv', checkpoints, space, network },
