@@ -32,7 +32,7 @@ type Shared = 'machine' | 'maxAllowances' | 'memoryBudget' | 'requestTimeoutMs'
 
 export interface FollowerRequestsOptions extends Pick<PartOptions, Shared> {
   readonly clock: Clock
-  readonly replicator: Pick<Replicator, 'state' | 'timeMs'>
+  readonly replicator: Pick<Replicator, 'state' | 'timeMs' | 'latestMs'>
   readonly relay: Relay
   readonly clusterId: () => string
   /** Schedules a turn. */
@@ -73,7 +73,11 @@ export class FollowerRequests extends RequestEntry {
     const voteless = { options, proposals, notReady: NO_VOTE, arm }
     const expiries = new Expiries({
       ...voteless,
-      time: { now: () => replicator.timeMs, passed: () => replicator.timeMs ?? Number.NEGATIVE_INFINITY },
+      time: {
+        now: () => replicator.timeMs,
+        passed: () => replicator.timeMs ?? Number.NEGATIVE_INFINITY,
+        latest: () => replicator.latestMs,
+      },
       core: { id: 0, quorums: { replicas: 0 }, peers: { alive: () => false, farthestMs: 0 } },
     })
     this.#expiries = expiries
@@ -93,10 +97,6 @@ export class FollowerRequests extends RequestEntry {
       freshness,
       get notReady() {
         return options.notReady()
-      },
-      // The time comes with the stream, so it may be as old as the state.
-      get timeLagMs() {
-        return Math.ceil(freshness.ageMs ?? 0)
       },
       arm,
       slotsOf: (token) =>

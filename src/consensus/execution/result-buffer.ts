@@ -134,8 +134,8 @@ export class ResultBuffer {
 
   /** @internal Whether a read may see entries that have expired, as a stale one may. */
   mayLag = true
-  /** @internal If not, how far its stamp may be behind the agreed time, in ms. */
-  lagMs = 0
+  /** @internal If not, the time up to which entries may be due if that is after its stamp, in ms since 1970. */
+  latestMs = 0
 
   /**
    * @internal Set by a read that has no result, because it has found expired entries that it does not name: the command

@@ -110,12 +110,12 @@ export class ResultWriter {
   /**
    * @param maxBytes the limit on the results of the group; the results of writes may exceed it
    * @param profiles the array to use for {@link profiles}
-   * @param mayLag see `ResultBuffer.mayLag`, also for `lagMs`
+   * @param mayLag see `ResultBuffer.mayLag`, also for `latestMs`
    */
-  beginGroup(maxBytes = MAX_GROUP_RESULT_BYTES, profiles: unknown[] | null = null, mayLag = false, lagMs = 0): void {
+  beginGroup(maxBytes = MAX_GROUP_RESULT_BYTES, profiles: unknown[] | null = null, mayLag = false, latestMs = 0): void {
     const out = this.#out
     out.mayLag = mayLag
-    out.lagMs = lagMs
+    out.latestMs = latestMs
     this.profiles = profiles
     this.#maxGroupBytes = maxBytes
     out.begin()

@@ -32,7 +32,7 @@ export class ViewExpiries {
   /**
    * Returns null if the view cannot miss a key.
    *
-   * @param stampMs the stamp of the call; 0 if its replica did not know the agreed time, so that any key may be due
+   * @param stampMs the time of the call; 0 if its replica has no estimate of it, so that any key may be due
    * @param given see `SentCall.named`
    */
   static of(keyspace: Keyspace, stampMs: number, declared: readonly Uint8Array[], given: unknown): ViewExpiries | null {

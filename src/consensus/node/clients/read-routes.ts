@@ -1,8 +1,9 @@
+import { readU32 } from '../../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
 import type { Vector } from '../../../core/engine/engine.ts'
 import { FootprintBuilder } from '../../../core/engine/footprint.ts'
 import type { Budget } from '../../execution/batch-execution.ts'
-import { GROUP_HEADER_BYTES } from '../../execution/groups.ts'
+import { GROUP_COUNT_AT, GROUP_HEADER_BYTES } from '../../execution/groups.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 import { prepareGroup } from '../../execution/prepare-group.ts'
 import {
@@ -21,11 +22,12 @@ import type { StaleReadsParts } from './reads/stale-reads.ts'
 import { StaleReads } from './reads/stale-reads.ts'
 import type { Expiries } from './time/expiries.ts'
 import type { ListingExpiries } from './time/listing-expiries.ts'
+import { asksForTime } from './time/time-hold.ts'
 import type { Proposals } from './writes/proposals.ts'
 
 /** A member, or a follower. */
 export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
-  readonly expiries: Pick<Expiries, 'stampTime' | 'before' | 'mayBeDue' | 'mayAnyBeDue' | 'seesDue'>
+  readonly expiries: Pick<Expiries, 'stampTime' | 'before' | 'mayBeDue' | 'mayAnyBeDue' | 'seesDue' | 'latestMs' | 'dueIn'>
   readonly listings: ListingExpiries
   readonly proposals: Pick<Proposals, 'submit'>
   readonly freshness: Pick<Freshness, 'ageMs' | 'ask' | 'want'>
@@ -76,7 +78,7 @@ export class ReadRoutes {
       assertOnlyReads(group, machine)
       throw new EpaxosError(ErrorCode.badCommand, 'invalid min read: a command must read 1 to 512 keys')
     }
-    if (mode === 'stale' || (mode === 'local' && this.#isFresh && !this.#mayBeDue(group)))
+    if (mode === 'stale' || (mode === 'local' && this.#isFresh && !expiries.mayBeDue(group)))
       return this.staleReads.submit(group, respond, requester, mode === 'stale')
     const { sinceMs = nowMs } = requester
     const mayProbe = mode !== 'log' && forward === undefined && expiries.before(group) === null
@@ -108,15 +110,21 @@ export class ReadRoutes {
     const { freshness, expiries } = this.#member
     const { machine } = this.#member.options
     freshness.want(maxAgeMs)
-    // A ready replica makes a linearizable read wait for the agreed time.
-    if (!this.#isWithin(maxAgeMs) || (expiries.stampTime() === null && this.#member.notReady === null)) return false
+    if (!this.#isWithin(maxAgeMs)) return false
     try {
       if (startsWithQuery(group, machine)) {
-        if (expiries.mayAnyBeDue(this.#member.timeLagMs ?? 0)) return false
+        if (expiries.mayAnyBeDue()) return false
         this.reads.query(group, 'local', respond, requester)
         this.#member.arm()
-      } else if (this.#mayBeDue(group)) return false
-      else this.staleReads.submit(group, respond, requester, false)
+        return true
+      }
+      const isReady = this.#member.notReady === null
+      // A ready replica makes a linearizable read wait for the agreed time.
+      if (isReady && expiries.stampTime() === null && asksForTime(group, machine)) return false
+      // `StaleReads` judges several reads one by one. But those of a pipeline would wait for the due one anyway.
+      const isWhole = readU32(group, GROUP_COUNT_AT) === 1 || (isReady && requester.isOrdered === true)
+      if (isWhole && expiries.mayBeDue(group)) return false
+      this.staleReads.submit(group, respond, requester, false)
     } catch (error) {
       respond(refusalBy(error))
     }
@@ -130,10 +138,6 @@ export class ReadRoutes {
 
   #isWithin(maxAgeMs: number): boolean {
     return (this.#member.freshness.ageMs ?? Number.POSITIVE_INFINITY) <= maxAgeMs
-  }
-
-  #mayBeDue(group: Uint8Array): boolean {
-    return this.#member.expiries.mayBeDue(group, undefined, this.#member.timeLagMs ?? 0)
   }
 
   /** Proposes a group that has waited to be read outside the log. It keeps its deadline. */

@@ -86,12 +86,12 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('local read: an expired key is visible', 'local', {
     file: 'consensus/node/clients/read-routes.ts',
-    from: ' && !this.#mayBeDue(group)',
+    from: ' && !expiries.mayBeDue(group)',
     to: '',
   }),
   mutant('local read: no key expires without a majority', 'unnoticed cut', {
     file: 'consensus/node/clients/read-routes.ts',
-    from: '!this.#mayBeDue(group)',
+    from: '!expiries.mayBeDue(group)',
     to: 'expiries.before(group) === null',
   }),
   mutant('local read: the state may have any age', 'unnoticed cut', {

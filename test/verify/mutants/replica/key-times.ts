@@ -36,7 +36,7 @@ export const KEY_TIMES: readonly Mutant[] = [
   mutant('a fold keeps the expiries that are ahead', BOOKKEEPING, 'expired.fold(maxUs)', 'expired.fold()', EXPIRY_TEST),
   mutant('a late command lowers new stamps', STAMPS, 'seen !== era || ', '', STAMP_TEST),
   mutant('a stamp falls below a renewal', STAMPS, 'Math.max(nowMs, latestMs)', 'nowMs', STAMP_TEST),
-  mutant('no request waits for the stamps', HOLD, 'return this.#asksForTime(group)', 'return false', STAMP_TEST),
+  mutant('no request waits for the stamps', HOLD, 'return asksForTime(group, machine)', 'return false', STAMP_TEST),
   mutant(
     'a fold does not commute with an expiry',
     TIMES,

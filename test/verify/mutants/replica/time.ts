@@ -18,7 +18,11 @@ export const TIME: readonly Mutant[] = [
   {
     name: 'time: no request waits while the time is being measured',
     patches: [
-      { file: 'consensus/node/clients/time/time-hold.ts', from: '(nowMs)) return true', to: '(nowMs)) return false' },
+      {
+        file: 'consensus/node/clients/time/time-hold.ts',
+        from: '    if (!asksForTime(',
+        to: '    if (this.#mayWait(nowMs, this.#sinceMs ?? nowMs)) return false\n    if (!asksForTime(',
+      },
     ],
     detector: NO_FAULTS,
   },

@@ -9,6 +9,7 @@ import { excessError, NO_HALT } from '../../../execution/results.ts'
 import { addFootprint, addTime, callApply, isInUserCode } from '../../../execution/user-code.ts'
 import { ANY_REQUESTER, type GroupResponse, type Respond, refusalBy } from '../../base/requests.ts'
 import type { MemberParts, TurnPart } from '../../base/turn-part.ts'
+import type { Expiries } from '../time/expiries.ts'
 import { AppliedReads, awaitRoom, GONE, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue } from './read-groups.ts'
 import type { ReadsParts, ToLog } from './reads.ts'
 
@@ -17,11 +18,8 @@ const REENTERED = 'invalid stale read: must not be called by a state machine or 
 type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'mayLag'>
 
 /** A member, or a follower. */
-export interface StaleReadsParts
-  extends Pick<ReadsParts, 'options' | 'expiries' | 'arm'>,
-    Pick<MemberParts, 'notReady'> {
-  /** How far the agreed time may be behind, in ms. A member has none, because it measures the time itself. */
-  readonly timeLagMs?: number
+export interface StaleReadsParts extends Pick<ReadsParts, 'options' | 'arm'>, Pick<MemberParts, 'notReady'> {
+  readonly expiries: ReadsParts['expiries'] & Pick<Expiries, 'latestMs' | 'dueIn'>
 }
 
 /**
@@ -55,8 +53,8 @@ export class StaleReads implements TurnPart {
    * Serves a group of commands from the current state, immediately if the budget of the turn allows. An empty group is
    * a health check: it asks whether the replica is ready.
    *
-   * @param mayLag whether the group may see keys whose expiry time has passed. If not, the caller has checked that
-   *   there are none, and the check is repeated after a wait
+   * @param mayLag whether the group may see keys whose expiry time has passed. If not, the caller has checked a single
+   *   read. Among several, one with such a key gets the status `crowded`, so its client sends it again, alone
    */
   submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER, mayLag = true): void {
     const budget = this.#budget
@@ -104,8 +102,11 @@ export class StaleReads implements TurnPart {
     try {
       // This comes first: the group of a client may be malformed, or write.
       this.#checkGroup(read.bytes)
-      if (waited !== null && expiries.seesDue(waited)) return this.#toLog(waited)
-      const results = this.#applied.apply(read, null, undefined, read.mayLag ? 0 : (this.#member.timeLagMs ?? 0))
+      const latestMs = read.mayLag ? 0 : expiries.latestMs()
+      const due = latestMs > 0 && this.#reader.count > 1 ? expiries.dueIn(read.bytes, latestMs) : null
+      if (due === null && waited !== null && expiries.seesDue(waited)) return this.#toLog(waited)
+      const reads = due && Array.from({ length: this.#reader.count }, (_, index) => ({ done: !due.has(index) }))
+      const results = this.#applied.apply(read, reads, undefined, latestMs)
       if (results === null) this.#awaitRoom(read)
       else response = { outcome: 'done', results }
     } catch (error) {

@@ -1,4 +1,5 @@
 import type { Clock } from '../../../base/clock.ts'
+import { withMargin } from '../../../base/staleness.ts'
 import type { Logger } from '../../base/logger.ts'
 
 /** Clocks that differ by more than this disagree, and a larger jump of the agreed time is not trusted. */
@@ -144,6 +145,8 @@ export class AgreedTime {
   /** Since when the time has been unknown, and whether that was logged. */
   #unknownMs = Number.POSITIVE_INFINITY
   #isLogged = false
+  /** The last measurement that succeeded: when it was, and its {@link #aheadMs} and {@link #ownMs}. */
+  readonly #last = { atMs: Number.NEGATIVE_INFINITY, aheadMs: 0, ownMs: 0 }
 
   constructor(options: AgreedTimeOptions) {
     this.#options = options
@@ -157,6 +160,17 @@ export class AgreedTime {
     this.#compareOwn(nowMs)
     if (Math.abs(nowMs - this.#measuredMs) > MEASURE_MS) this.#measure(nowMs)
     return this.#reason === null ? Math.floor(nowMs + (this.#aheadMs as number)) : null
+  }
+
+  /**
+   * Like {@link now}, but while the time is unknown, an estimate that errs late: it allows for a slow clock and for
+   * suspensions. So it shows that a key is not due, and never that it is. Null if the time was never known.
+   */
+  latest(): number | null {
+    const [timeMs, { atMs, aheadMs, ownMs }] = [this.now(), this.#last]
+    if (timeMs !== null || atMs === Number.NEGATIVE_INFINITY) return timeMs
+    const suspendedMs = Math.max((this.#ownMs as number) - ownMs, 0)
+    return Math.ceil(atMs + aheadMs + withMargin(this.#options.clock.now() - atMs + suspendedMs))
   }
 
   /** Whether the time is unknown only because too few clocks have been sampled, as after a start. */
@@ -242,7 +256,10 @@ export class AgreedTime {
   /** If the two local clocks diverge, the wall clock was set, or the machine was suspended with its monotonic clock. */
   #compareOwn(nowMs: number): void {
     const ownMs = this.#options.clock.wall() - nowMs
-    if (Math.abs(ownMs - (this.#ownMs ?? ownMs)) > TOLERANCE_MS) {
+    const stepMs = ownMs - (this.#ownMs ?? ownMs)
+    if (Math.abs(stepMs) > TOLERANCE_MS) {
+      // A step back must not hide a suspension.
+      this.#last.ownMs += Math.min(stepMs, 0)
       this.abandon()
       this.#contradict()
     }
@@ -264,6 +281,9 @@ export class AgreedTime {
     this.#reason = why
     const { logger } = this.#options
     if (why === null) {
+      this.#last.atMs = nowMs
+      this.#last.aheadMs = this.#aheadMs as number
+      this.#last.ownMs = this.#ownMs as number
       if (this.#isLogged) logger.info({ offsetMs: this.metrics.clockOffsetMs }, 'agreed time is known again')
       this.#unknownMs = Number.POSITIVE_INFINITY
       this.#isLogged = false

@@ -8,6 +8,7 @@ import type { PreparedGroup } from '../../../execution/prepare-group.ts'
 import { refusalOf } from '../../../execution/user-code.ts'
 import type { PartOptions } from '../../base/turn-part.ts'
 import type { ReadGroup } from '../reads/read-groups.ts'
+import type { AgreedTime } from './agreed-time.ts'
 import type { DueRoundsParts } from './due-rounds.ts'
 import { DueRounds, type Round } from './due-rounds.ts'
 
@@ -54,6 +55,7 @@ export interface ExpiriesParts extends DueRoundsParts {
     Pick<PartOptions, 'requestTimeoutMs'> & {
       readonly machine: Pick<StateMachine, 'timestamps'>
     }
+  readonly time: Pick<AgreedTime, 'now' | 'passed' | 'latest'>
 }
 
 /**
@@ -180,20 +182,33 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   /**
-   * Whether others may have expired a key of the group. {@link before} misses that while no majority is heard.
+   * The time up to which others may have expired keys, in ms; 0 if no key has a TTL. See `AgreedTime.latest`.
    *
-   * @param assumedMs stands in for the agreed time while that is unknown
-   * @param lagMs how far the time may be behind that of the others
+   * @param assumedMs stands in for the agreed time if that was never known
    */
-  mayBeDue(group: Uint8Array, assumedMs = Number.MAX_SAFE_INTEGER, lagMs = 0): boolean {
-    if (this.#expiries.nextMs === Number.POSITIVE_INFINITY) return false
-    const timeMs = this.#member.time.now()
-    return this.#due(group, this.#withExpired(timeMs === null ? assumedMs : timeMs + lagMs)) !== null
+  latestMs(assumedMs = Number.MAX_SAFE_INTEGER): number {
+    if (this.#expiries.nextMs === Number.POSITIVE_INFINITY) return 0
+    return this.#withExpired(this.#member.time.latest() ?? assumedMs)
+  }
+
+  /** Whether a key of the group is due by {@link latestMs}. {@link before} misses that while no majority is heard. */
+  mayBeDue(group: Uint8Array, assumedMs?: number): boolean {
+    return this.#due(group, this.latestMs(assumedMs)) !== null
   }
 
   /** Like {@link mayBeDue}, for all keys. */
-  mayAnyBeDue(lagMs: number): boolean {
-    return this.#expiries.nextMs <= (this.stampTime() ?? Number.MAX_SAFE_INTEGER) + lagMs
+  mayAnyBeDue(): boolean {
+    return this.#expiries.nextMs <= this.latestMs()
+  }
+
+  /** The indexes of the commands in a valid group that have a key which is due at a time; null if there are none. */
+  dueIn(group: Uint8Array, timeMs: number): ReadonlySet<number> | null {
+    const [expiries, reader] = [this.#expiries, this.#group]
+    if (expiries.nextMs > timeMs) return null
+    const due = new Set<number>()
+    for (reader.reopen(group, 0); reader.next();)
+      for (const _ of expiries.before(group, reader.commandStart, reader.commandEnd, timeMs)) due.add(reader.index)
+    return due.size === 0 ? null : due
   }
 
   #due(group: Uint8Array, passedMs: number): Uint8Array | null {

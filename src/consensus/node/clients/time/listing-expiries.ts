@@ -5,6 +5,7 @@ import type { PartOptions } from '../../base/turn-part.ts'
 import type { ReadGroup } from '../reads/read-groups.ts'
 import type { DueRoundsParts } from './due-rounds.ts'
 import type { Expiries } from './expiries.ts'
+import type { TimeHold } from './time-hold.ts'
 
 /** The pause after which a query looks again, in ms, if this replica could not have its due keys expired. */
 const RETRY_MS = 10
@@ -23,7 +24,9 @@ interface Held {
 
 interface ListingExpiriesParts extends Pick<DueRoundsParts, 'proposals' | 'notReady' | 'arm'> {
   readonly options: Pick<PartOptions, 'machine' | 'clock'>
-  readonly expiries: Pick<Expiries, 'passedAt'>
+  readonly expiries: Pick<Expiries, 'passedAt' | 'latestMs'>
+  /** A follower has none. */
+  readonly timeHold?: Pick<TimeHold, 'awaitsTime'>
 }
 
 /**
@@ -52,7 +55,7 @@ export class ListingExpiries {
 
   /** Whether the prepared query `group.bytes[start, end)` has to wait. If so, `resume` is called once, later. */
   holds(group: ReadGroup, start: number, end: number, resume: () => void): boolean {
-    const { expiries } = this.#member
+    const { expiries, timeHold } = this.#member
     const { machine, clock } = this.#member.options
     const listings = machine.timestamps?.expiries?.checks?.listings
     if (listings === undefined) return false
@@ -61,7 +64,10 @@ export class ListingExpiries {
     const passedMs = expiries.passedAt(clock.now())
     if (passedMs === Number.NEGATIVE_INFINITY) {
       if (cursor !== null && !continues) this.forgetScans()
-      return false
+      const due = listings.readsOfDue(group.bytes, start, end, expiries.latestMs(clock.wall()), false)
+      if (due.length === 0 || timeHold?.awaitsTime(clock.now()) !== true) return false
+      clock.after(RETRY_MS, resume)
+      return true
     }
     // The clocks may have been set back.
     this.#scanMs = Math.min(this.#scanMs, passedMs)

@@ -1,5 +1,6 @@
 import { EpaxosError, ErrorCode } from '../../../../core/base/errors.ts'
 import { FootprintBuilder } from '../../../../core/engine/footprint.ts'
+import type { StateMachine } from '../../../execution/machine.ts'
 import { prepareGroup } from '../../../execution/prepare-group.ts'
 import { notReadyRefusal, type Respond, refusalBy } from '../../base/requests.ts'
 import type { MemberParts, PartOptions, TurnPart } from '../../base/turn-part.ts'
@@ -8,6 +9,9 @@ import type { AgreedTime } from './agreed-time.ts'
 
 /** Requests wait for the agreed time for at most this long, and for at most half of the request timeout. */
 export const MAX_HOLD_MS = 1000
+
+/** The same for a key that seems to have expired. It covers the time in which the clocks settle after a jump. */
+const MAX_DUE_HOLD_MS = 2000
 
 /** Requests that ask for the time are held or refused for this long after the first one that finds it unknown. */
 export const REFUSAL_MS = 5000
@@ -31,6 +35,8 @@ interface HeldRequest {
   readonly respond: Respond
   readonly submit: Submit
   sinceMs: number
+  /** Whether it asks for the time; undefined until that matters. */
+  asks?: boolean
 }
 
 /**
@@ -44,9 +50,10 @@ interface HeldRequest {
  * for it, such as `HSET` or the calls of JSON commands, never use it. The cycle restarts once the time has been
  * known.
  *
- * A request for a key that seems to have expired waits too, because only the agreed time can expire the key. It is not
- * refused: when the wait is over, it finds the key. Requests that ask for the time also wait, and are then refused,
- * while the times in the state are ahead of clocks that were set back.
+ * A request for a key that seems to have expired waits too, whatever the reason, because only the agreed time can
+ * expire the key. It is not refused: when the wait is over, it finds the key, unless another member has expired it.
+ * Requests that ask for the time also wait, and are then refused, while the times in the state are ahead of clocks that
+ * were set back.
  */
 export class TimeHold implements TurnPart {
   /** Whether a request has found the time unknown, so turns must call this part. */
@@ -67,25 +74,29 @@ export class TimeHold implements TurnPart {
   /**
    * Whether the group must be passed to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`.
    *
-   * @param seemsExpired whether a key of the group has expired by the local clock
+   * @param seemsExpired whether a key of the group has expired by an estimate of the time
    */
   mustHold(group: Uint8Array, seemsExpired = () => false): boolean {
     const { time } = this.#member
-    const { clock } = this.#member.options
+    const { clock, machine } = this.#member.options
     const [timeMs, nowMs] = [time.now(), clock.now()]
     if (timeMs !== null) {
       if (this.#held.length === 0) this.#sinceMs = null
-      if (!this.#isUsable(timeMs)) return this.#asksForTime(group)
+      if (!this.#isUsable(timeMs)) return asksForTime(group, machine)
       this.checkedUntilMs = nowMs + CHECK_MS
       return false
     }
     if (nowMs >= (this.#sinceMs ?? nowMs) + REFUSAL_MS) return false
-    const asks = this.#asksForTime(group)
-    if (!asks && !(time.isBeingMeasured && seemsExpired())) return false
+    if (!asksForTime(group, machine)) return seemsExpired() && this.awaitsTime(nowMs)
     this.#beginWait(nowMs)
     if (this.#mayWait(nowMs)) return true
-    if (asks) throw unknownTime()
-    return false
+    throw unknownTime()
+  }
+
+  /** Whether a request for a key that seems to have expired must wait. Call it only while the time is unknown. */
+  awaitsTime(nowMs: number): boolean {
+    this.#beginWait(nowMs)
+    return nowMs < (this.#sinceMs as number) + Math.min(MAX_DUE_HOLD_MS, this.#member.options.requestTimeoutMs / 2)
   }
 
   #isUsable(timeMs: number | null): boolean {
@@ -151,8 +162,10 @@ export class TimeHold implements TurnPart {
   #release(nowMs: number): void {
     for (const held of this.#take()) {
       try {
-        if (!this.#isUsable(this.#member.time.now()) && this.#asksForTime(held.group)) this.#holdAgain(held, nowMs)
-        else held.submit(held.group, held.sinceMs)
+        if (this.#waitsAgain(held, nowMs)) {
+          this.#heldBytes += held.group.length + REQUEST_BYTES
+          this.#held.push(held)
+        } else held.submit(held.group, held.sinceMs)
       } catch (error) {
         held.respond(refusalBy(error))
       }
@@ -160,11 +173,14 @@ export class TimeHold implements TurnPart {
   }
 
   /** If the process was paused since the time became known, the time is being measured again. */
-  #holdAgain(held: HeldRequest, nowMs: number): void {
+  #waitsAgain(held: HeldRequest, nowMs: number): boolean {
+    const timeMs = this.#member.time.now()
+    if (this.#isUsable(timeMs)) return false
+    held.asks ??= asksForTime(held.group, this.#member.options.machine)
+    if (!held.asks) return timeMs === null && this.awaitsTime(nowMs)
     this.#beginWait(nowMs)
-    if (!this.#mayWait(nowMs)) throw unknownTime()
-    this.#heldBytes += held.group.length + REQUEST_BYTES
-    this.#held.push(held)
+    if (this.#mayWait(nowMs)) return true
+    throw unknownTime()
   }
 
   #take(): HeldRequest[] {
@@ -173,23 +189,23 @@ export class TimeHold implements TurnPart {
     this.#heldBytes = 0
     return held
   }
+}
 
-  /**
-   * Stamps a copy of the group to find out: only the state machine knows its commands. That ends at the first request
-   * for the time, because the machine might remember a substitute. The rest is validated when the group is submitted.
-   */
-  #asksForTime(group: Uint8Array): boolean {
-    let asks = false
-    try {
-      prepareGroup(Uint8Array.from(group), this.#member.options.machine, new FootprintBuilder(), () => {
-        asks = true
-        throw unknownTime()
-      })
-    } catch (error) {
-      if (!asks) throw error
-    }
-    return asks
+/**
+ * Stamps a copy of the group to find out: only the state machine knows its commands. That ends at the first request for
+ * the time, because the machine might remember a substitute. The rest is validated when the group is submitted.
+ */
+export function asksForTime(group: Uint8Array, machine: StateMachine): boolean {
+  let asks = false
+  try {
+    prepareGroup(Uint8Array.from(group), machine, new FootprintBuilder(), () => {
+      asks = true
+      throw unknownTime()
+    })
+  } catch (error) {
+    if (!asks) throw error
   }
+  return asks
 }
 
 function unknownTime(): EpaxosError {

@@ -105,7 +105,7 @@ function expiriesOf(
       clock: { now },
       requestTimeoutMs: 2000,
     },
-    time: { now, passed: now },
+    time: { now, passed: now, latest: now },
     core: { id: 0, quorums: { replicas: 1 }, peers: { alive: () => true, farthestMs } },
     notReady: null,
     arm: () => {},
