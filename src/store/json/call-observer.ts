@@ -33,10 +33,6 @@ export class CallObserver {
   name: string | null = null
   /** What it has thrown; null if nothing. */
   failure: { readonly error: unknown } | null = null
-  /** Whether it has fired a timer that was due at once. It may still exceed a limit, and be rolled back. */
-  firesAtOnce = false
-  /** See `MachineTimers.firedAtOnce`. */
-  firedAtOnce = 0
   readonly counts: Readonly<Record<keyof CallCounts, Map<string, number>>>
   /** What the timers have thrown that this replica has proposed, by their names. */
   readonly #thrown = new Map<string, unknown>()
@@ -75,8 +71,6 @@ export class CallObserver {
   end(isOwn: boolean, hasExceeded: boolean): void {
     const [name, failure, startMs] = [this.name as string, this.failure, this.#startMs]
     this.name = this.failure = null
-    if (this.firesAtOnce && !hasExceeded) this.firedAtOnce++
-    this.firesAtOnce = false
     if (!isOwn) return
     const outcome = hasExceeded ? 'exceeded' : failure === null ? 'done' : 'failed'
     this.counts[outcome].set(name, (this.counts[outcome].get(name) ?? 0) + 1)

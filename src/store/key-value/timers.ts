@@ -1,5 +1,6 @@
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import type { DueTimer, MachineTimers, RequestCheck } from '../../consensus/execution/machine.ts'
+import { latin1 } from '../../core/base/bytes.ts'
 import { EpaxosError } from '../../core/base/errors.ts'
 import { hashed } from '../../core/engine/footprint.ts'
 import { utf8 } from '../encoding/calls.ts'
@@ -11,11 +12,22 @@ import { MAX_REASON_LENGTH } from '../json/timer-table.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { stringOf } from '../keyspace/paged-string.ts'
 
+/** The size of the sample of due timers, and the timers that one call visits: more than a round fires on a LAN. */
+const MAX_SAMPLED = 1024
+const SAMPLE_STEPS = 64
+
 /** Finds the due timers of a store, and builds the commands that its replica proposes for them. */
 export class StoreTimers implements MachineTimers {
   readonly #timers: Keyspace
   readonly #calls: JsonCalls
   readonly #checkOf: (cluster: string) => RequestCheck | null
+  /**
+   * Since when some of the timers have been due, by name. The state does not tell that for timers that are due at once,
+   * and they hide the others from {@link nextMs}. A timer leaves when it changes, so one that starves gets in, and stays.
+   */
+  readonly #sample = new Map<string, number>()
+  /** The records of the sample, and the iteration that fills it. A restore replaces the records without a report. */
+  #sampled: { readonly records: WeakRef<Keyspace['records']>; readonly open: number[] } | null = null
 
   /** @param checkOf returns the check by which a shard refuses the keys of others */
   constructor(timers: Keyspace, calls: JsonCalls, checkOf: (cluster: string) => RequestCheck | null) {
@@ -36,8 +48,32 @@ export class StoreTimers implements MachineTimers {
     return this.#timers.size - this.pending
   }
 
-  get firedAtOnce(): number {
-    return this.#calls.observer.firedAtOnce
+  get dueSinceMs(): number {
+    if (this.nextMs > 1) return this.nextMs
+    return Math.min(...(this.#isSampleValid ? this.#sample.values() : []))
+  }
+
+  get #isSampleValid(): boolean {
+    return this.#sampled?.records.deref() === this.#timers.records
+  }
+
+  sampleDue(timeMs: number): void {
+    const [{ records }, sample] = [this.#timers, this.#sample]
+    if (this.nextMs > 1) return
+    if (this.#sampled === null || !this.#isSampleValid) {
+      sample.clear()
+      this.#sampled = { records: new WeakRef(records), open: [] }
+      this.#timers.changed = (bytes, start, end) => void (sample.size > 0 && sample.delete(latin1(bytes, start, end)))
+    }
+    const { open } = this.#sampled
+    if (open.length === 0) open.push(0)
+    for (let left = Math.min(SAMPLE_STEPS, MAX_SAMPLED - sample.size); left > 0; left--) {
+      const position = records.expiries.next(open, timeMs)
+      if (position < 0) return
+      const [record, atMs] = [records.expiries.recordAt(position), records.expiries.at(position)]
+      const name = latin1(records.bytes(record), records.keyStart(record), records.valueStart(record))
+      if (!sample.has(name)) sample.set(name, atMs > 1 ? atMs : timeMs)
+    }
   }
 
   *due(...[timeMs, cluster, isWanted]: Parameters<MachineTimers['due']>): Iterable<DueTimer | null> {
@@ -50,12 +86,12 @@ export class StoreTimers implements MachineTimers {
       const [record, atMs] = [records.expiries.recordAt(position), records.expiries.at(position)]
       // The timers of one tag conflict, so one member proposes them all.
       hashOrder(records.bytes(record), records.keyStart(record), records.valueStart(record))
-      const id = records.shareLo(record)
-      yield isWanted(hashed.lo >>> 0, atMs, id) ? this.#dueTimer(record, atMs, id, check) : null
+      const [tag, id] = [hashed.lo >>> 0, records.shareLo(record)]
+      yield isWanted(tag, atMs, id) ? this.#dueTimer(record, atMs, tag, id, check) : null
     }
   }
 
-  #dueTimer(record: number, atMs: number, id: number, check: RequestCheck | null): DueTimer {
+  #dueTimer(record: number, atMs: number, tag: number, id: number, check: RequestCheck | null): DueTimer {
     const { records } = this.#timers
     const name = utf8(records.bytes(record).subarray(records.keyStart(record), records.valueStart(record)))
     const [text] = splitTimer(stringOf(this.#timers, record).subarray())
@@ -66,6 +102,7 @@ export class StoreTimers implements MachineTimers {
     })
     return {
       id,
+      tag,
       name,
       atMs,
       fire,
