@@ -102,15 +102,15 @@ test('are set only within the keys of their transaction, and are rolled back wit
     [/such as agreedTime.*got 60000$/, ['schedule', '{a}', 60_000, 'count', '{a}']],
     [/invalid atMs/, ['schedule', '{a}', Date.UTC(2001, 0) - 1, 'count', '{a}']],
     [/invalid atMs/, ['schedule', '{a}', 2 ** 53, 'count', '{a}']],
-    [/got string$/, ['schedule', '{a}', `${2 ** 50}`, 'count', '{a}']],
+    [/got string$/, ['schedule', '{a}', `${2 ** 46}`, 'count', '{a}']],
     [/the limit is 4096/, ['schedule', '{a}', 1, 'count', '{a}', 'x'.repeat(4096)]],
   ]
-  const valid: Step = ['schedule', '{a}valid', 2 ** 50 + 0.25, 'count', '{a}']
+  const valid: Step = ['schedule', '{a}valid', 2 ** 46 + 0.25, 'count', '{a}']
   for (const [why, step] of refused) await rejects(db.call('do', ['{a}', 'locks/a'], valid, step), why, `${step}`)
   await rejects(db.call('see', ['{a}'], valid), /must not change/)
   assert.equal(await listed(db), [])
   await db.call('do', ['{a}'], valid)
-  assert.is((await db.timers().next()).value?.atMs, 2 ** 50 + 1)
+  assert.is((await db.timers().next()).value?.atMs, 2 ** 46 + 1)
 })
 
 test('each of many runs once through a crash, a partition and a restart of all replicas', async () => {
@@ -165,7 +165,7 @@ test('one that throws or exceeds a limit is kept, logged and counted, and can be
   const db = await connect(cluster.replica(0))
   await db.call(...timer('{g}', 1, 'guarded'))
   await db.call(...timer('large', 1, 'grow', 'large', 900_000))
-  await db.call(...timer('later', 2 ** 50, 'count', 'later'))
+  await db.call(...timer('later', 2 ** 46, 'count', 'later'))
   await cluster.advance(3000)
   await cluster.restart(1)
   const [large, guarded] = await listed(db, { failed: true })
@@ -299,6 +299,21 @@ test('a command that fires one has no effect if it is early, repeated or stale',
   assert.is(store.stateHash(), hash)
   for (let i = 0; i < 2; i++) apply(store, fire, Y2001 + 8000)
   assert.is(store.stateHash(), storeWith(['count', 'a']).stateHash())
+})
+
+test('from format 19 on, a time in microseconds or after the year 9999 is refused', () => {
+  const schedule = (format: number, atMs: number) => {
+    const [store, [name, ...args]] = [machine.create(), timer('k', atMs, 'count', 'k')]
+    store.versioning.useVersion({ format, machine: 0 })
+    jsonCall(name, args).parse(apply(store, jsonCall(name, args).command))
+    return store.timers.nextMs
+  }
+  const lastMs = Date.UTC(10_000, 0) - 1
+  assert.is(schedule(19, lastMs), lastMs)
+  for (const atMs of [1_800_000_000_000_000, 1000 * Y2001, lastMs + 0.5, Number.MAX_SAFE_INTEGER]) {
+    throws(() => schedule(19, atMs), /invalid atMs: must be a time in ms since 1970/)
+    assert.is(schedule(18, atMs), Math.ceil(atMs))
+  }
 })
 
 test('are in the hash, the size and the snapshot, until FLUSHALL', () => {

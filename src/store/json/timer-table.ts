@@ -3,6 +3,7 @@
 // keyspace orders them; a failed one has none. timer-commands.ts describes the values.
 
 import { isOutOfMemory } from '../../core/base/errors.ts'
+import type { Format } from '../base/format.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import { stringOf } from '../keyspace/paged-string.ts'
 import type { SentCall } from './call.ts'
@@ -20,10 +21,14 @@ export const MAX_REASON_LENGTH = 256
 /** The start of the year 2001. An earlier time is a delay, or in seconds, and would make a recurring timer spin. */
 const MIN_TIMER_MS = 978_307_200_000
 
+/** The end of the year 9999. A later time is in microseconds, and its timer would never run. */
+const MAX_TIMER_MS = 253_402_300_799_999
+
 /** Rounds the time of a new timer up. Throws an `EpaxosError` with code `bad_command` if it is no time. */
-export function timeOfTimer(given: unknown): number {
+export function timeOfTimer(given: unknown, { boundsTimers }: Format): number {
   const atMs = typeof given === 'number' ? Math.ceil(given) : Number.NaN
-  if (atMs === 1 || (Number.isSafeInteger(atMs) && atMs >= MIN_TIMER_MS)) return atMs
+  if (atMs === 1 || (atMs >= MIN_TIMER_MS && atMs <= (boundsTimers ? MAX_TIMER_MS : Number.MAX_SAFE_INTEGER)))
+    return atMs
   const rule = 'a time in ms since 1970, such as agreedTime() + 60000, or 1 for at once'
   throw bad(`invalid atMs: must be ${rule}, got ${typeof given === 'number' ? given : typeof given}`)
 }

@@ -155,8 +155,8 @@ export class Transaction implements Tx {
 
   schedule(name: string, givenMs: number, command: string, ...args: unknown[]): void {
     const key = this.#key(name)
-    const { checksTimers } = this.#options.keyspace.format
-    const atMs = checksTimers ? timeOfTimer(givenMs) : givenMs
+    const { format } = this.#options.keyspace
+    const atMs = format.checksTimers ? timeOfTimer(givenMs, format) : givenMs
     if (!(Number.isSafeInteger(atMs) && atMs > 0)) throw bad(`invalid atMs: must be a positive integer, got ${atMs}`)
     const called = String(command)
     const text = jsonText([atMs, called, givenArguments(args)], 'the timer')
@@ -167,7 +167,7 @@ export class Transaction implements Tx {
     this.#access(() => {
       meter.spend(ACCESS_WORK * keys.length)
       // So the timer stays within the shard and the roles for which this call was checked.
-      const owner = checksTimers ? `, but the timer ${JSON.stringify(name)} needs it to call ${called}` : ''
+      const owner = format.checksTimers ? `, but the timer ${JSON.stringify(name)} needs it to call ${called}` : ''
       for (const other of keys) this.#check(other, false, owner)
       this.#check(key, true)
       putTimer(this.#options.keyspace.timers as Keyspace, key, atMs, joinTimer(text, null))

@@ -200,6 +200,15 @@ export function nextExpiryIn(value: Uint8Array, start: number): number {
   return hasTime ? timeAt(value, start + HEADER_BYTES) : 0
 }
 
+/**
+ * Like {@link nextExpiryIn}, but 1 for a hash that still stores expired fields. No field can expire before those, so
+ * their removal must not wait for clocks that were set back.
+ */
+export function nextRemovalIn(value: Uint8Array, start: number): number {
+  const timeMs = nextExpiryIn(value, start)
+  return timeMs > 0 && extraEnd(value, start) > start + HEADER_BYTES + TIME_BYTES ? 1 : timeMs
+}
+
 export const TIME_BYTES = 8
 
 /** Encodes a time big-endian, so that the bytes have the order of the numbers. Any further bytes are zeros. */

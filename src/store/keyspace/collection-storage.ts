@@ -3,7 +3,16 @@ import type { OwnedArray } from '../base/free-arrays.ts'
 import { BTree, cursor } from '../tree/btree.ts'
 import { Entry, sizeOfLength, writeLength } from '../tree/entries.ts'
 import { type Leaf, Leaves } from '../tree/nodes.ts'
-import { idOf, isLarge, nextExpiryIn, TIME_BYTES, type Trees, timeAt, timeBytes } from './collection-root.ts'
+import {
+  idOf,
+  isLarge,
+  nextExpiryIn,
+  nextRemovalIn,
+  TIME_BYTES,
+  type Trees,
+  timeAt,
+  timeBytes,
+} from './collection-root.ts'
 import type { Records } from './records/records.ts'
 
 interface Stored {
@@ -86,8 +95,8 @@ export class CollectionStorage {
 
   /** Reports that a key has another record now. Either may be -1, or a string. */
   replaced(records: Records, before: number, after: number): void {
-    const beforeMs = nextFieldExpiry(records, before)
-    const afterMs = nextFieldExpiry(records, after)
+    const beforeMs = nextFieldExpiry(records, before, nextRemovalIn)
+    const afterMs = nextFieldExpiry(records, after, nextRemovalIn)
     if (beforeMs === afterMs) return
     const timers = this.#timers
     if (beforeMs > 0) timers.remove(this.#seek(timerEntry(records, before, beforeMs)))
@@ -124,9 +133,9 @@ export class CollectionStorage {
 }
 
 /** The earliest expiry time of a field in a record; 0 if there is none, or if the record is -1. */
-export function nextFieldExpiry(records: Records, record: number): number {
+export function nextFieldExpiry(records: Records, record: number, timeIn = nextExpiryIn): number {
   if (record < 0 || !records.isCollection(record)) return 0
-  return nextExpiryIn(records.bytes(record), records.valueStart(record))
+  return timeIn(records.bytes(record), records.valueStart(record))
 }
 
 function timerEntry(records: Records, record: number, timeMs: number): Entry {

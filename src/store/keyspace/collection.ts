@@ -209,11 +209,6 @@ export function progressOf(keyspace: Keyspace, key: Uint8Array): string {
   return stream === null ? '' : `${latin1(stream.extra)} ${stream.tree(1).count}`
 }
 
-/** How many stored fields of the hash at a key have an expiry time up to `timeMs`. */
-export function fieldsDue(keyspace: Keyspace, key: Uint8Array, timeMs: number): number {
-  return collectionAt(keyspace, key, 'hash')?.fieldsDueAt(timeMs) ?? 0
-}
-
 /** The type of the collection at a key; null if the key holds none. */
 export function typeAt(keyspace: Keyspace, key: Uint8Array): TypeName | null {
   return typeOf(keyspace, keyspace.find(key, 0, key.length))

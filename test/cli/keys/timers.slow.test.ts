@@ -27,7 +27,7 @@ test('an operator finds failed timers with their errors and stacks, and retries 
     const run = (...args: string[]) => runCli([...args, '--url', replicas.url(0)])
     const ask = (path: string, method = 'GET') => fetch(replicas.url(1) + path, { method })
     const statusOf = async (path: string, method: string) => (await ask(path, method)).status
-    const times = { 'a b&é/1': 1, 'a b&é/2': 2 ** 53 - 1, 'a b&é/retry': 1, 'job/1': 1, 'job/10': 1e12, later: 4e12 }
+    const times = { 'a b&é/1': 1, 'a b&é/2': 2e14, 'a b&é/retry': 1, 'job/1': 1, 'job/10': 1e12, later: 4e12 }
     for (const args of Object.entries(times)) await fetch(`${replicas.url(2)}/call/set`, post(args))
     const failed = (count: number) => () =>
       [0, 1, 2].every((id) => replicas.replica(id).metrics().failedTimers === count)
@@ -36,7 +36,7 @@ test('an operator finds failed timers with their errors and stacks, and retries 
     assert.is(log.filter((line) => /"timer":"job\/1",.*"stack":"TypeError: planted.*at \S*update/.test(line)).length, 1)
     const error = '"failed: TypeError: planted\\n\\u001b[31m"'
     assert.equal((await run('timers')).stdout.split('\n').slice(1), [
-      'a b&é/2\t9007199254740991\treport("a b&é/2")\tpending',
+      'a b&é/2\t8307-10-01T19:33:20.000Z\treport("a b&é/2")\tpending',
       `a b&é/retry\tat once\treport("a b&é/retry")\t${error}`,
       `job/1\tat once\treport("job/1")\t${error}`,
       `job/10\t2001-09-09T01:46:40.000Z\treport("job/10")\t${error}`,

@@ -10,7 +10,7 @@ export const COMMANDS = {
     update(tx: Tx, prefix: string) {
       tx.schedule(`${prefix}runs`, 1, 'check', true)
       tx.schedule(`${prefix}fails`, 1, 'check', false)
-      tx.schedule(`${prefix}waits`, 2 ** 50, 'check', true)
+      tx.schedule(`${prefix}waits`, 2 ** 46, 'check', true)
     },
   },
   check: {

@@ -32,6 +32,7 @@ const MIB = 1 << 20
 const CENTURY_MS = `${100 * 365 * 86_400_000}`
 const LONG_KEY = { since: 14, before: /^-ERR .*\b1024\b/, after: /^OK$/ }
 const LONG_STRING = { since: 14, before: /^-ERR string exceeds maximum allowed size \(1048576 bytes\)/ }
+const MANY_FIELDS = Array.from({ length: 2001 }, (_, at) => [`${at}`, '']).flat()
 const SCORED = [...'abcdefgh'].flatMap((member, rank) => [`${rank}`, member])
 
 /** @param id occurs in no other call */
@@ -130,6 +131,15 @@ function featuresOf(id: string): Feature[] {
       before: /^1$/,
       after: /^1$/,
       effect: [['hget', key('fields'), 'f'], id],
+    },
+    // The purge of these fields takes a second step, which has no time from that format on.
+    {
+      since: 19,
+      setUp: ['hset', key('purged'), 'lasting', id],
+      command: ['hsetex', key('purged'), 'px', '200', 'fields', `${MANY_FIELDS.length / 2}`, ...MANY_FIELDS],
+      before: /^1$/,
+      after: /^1$/,
+      effect: [['hget', key('purged'), 'lasting'], id],
     },
     { since: NEXT_FORMAT, command: ['attach', key('new'), 'a'], before: /^-ERR unknown .*command/i, after: /^1$/ },
   ]

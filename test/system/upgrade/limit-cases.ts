@@ -306,6 +306,18 @@ function* loweredStamps(): Iterable<Uint8Array> {
   }
 }
 
+/** Fields expire an hour ahead of the stamps. Then come TTLs that end around a second before them, and purges. */
+function* purgesAhead(): Iterable<Uint8Array> {
+  const atMs = 1_700_003_600_000
+  const fields = Array.from({ length: 4100 }, (_, at) => [`f${at}`, 'v']).flat()
+  const ttls = [1000, 999].flatMap((ms) => direct(['hsetex', 'h', 'pxat', atMs - ms, 'fields', 1, `early${ms}`, 'v']))
+  yield* direct(['hsetex', 'h', 'pxat', atMs, 'fields', 4100, ...fields])
+  yield* direct(['hset', 'h', 'lasting', 'v'])
+  yield* [dataCommand('hlapse', ['h'], [`${atMs}`]), dataCommand('hlapse', ['h'], ['0']), ...ttls]
+  for (let step = 0; step < 4; step++) yield dataCommand('hlapse', ['h'], ['0', 'PURGE'])
+  yield* ttls
+}
+
 /** A stream is cut at its first entry, at one that it lacks, and around the most entries that one command removes. */
 function* cutStreams(): Iterable<Uint8Array> {
   const fill = "for seq = ARGV[1], ARGV[1] + 99 do redis.call('xadd', KEYS[1], seq .. '-1', 'f', 'v') end"
@@ -349,4 +361,5 @@ export const LIMIT_CASES: Readonly<Record<string, () => Iterable<Uint8Array>>> =
   'lowered stamps': loweredStamps,
   'cut streams': cutStreams,
   'read-only scripts': readOnlyScripts,
+  'purges without a time': purgesAhead,
 }

@@ -87,6 +87,15 @@ const SINCE_18: typeof CASES = {
   ),
 }
 
+/** The cases that were added with format 19, in which the time of {@link LATER} is refused. */
+const LAST = [253_402_300_799_999, 'time', []] as const
+const SINCE_19: typeof CASES = {
+  'the last time of timers': [
+    ...[LAST[0] + 0.5, 1_800_000_000_000_000].map((atMs) => update(['schedule', '{a}t', atMs, 'add'])),
+    ...[set(LAST), onTimer('fire', LAST), onTimer('fail', LAST), onTimer('retry', []), onTimer('delete', [])],
+  ],
+}
+
 function* samplesOf(commands: readonly Uint8Array[], version: ClusterVersion): Samples {
   const observed = new ObservedStore(OWN_PARTS, version, COMMANDS)
   // As in a group whose replica knows that the stamps have passed.
@@ -99,7 +108,7 @@ function* samplesOf(commands: readonly Uint8Array[], version: ClusterVersion): S
 
 test('have the pinned footprints, effects, results, charges and snapshots', () => {
   for (const version of VERSIONS.filter(({ format }) => format >= 17)) {
-    const cases = version.format >= 18 ? { ...CASES, ...SINCE_18 } : CASES
+    const cases = { ...CASES, ...(version.format >= 18 && SINCE_18), ...(version.format >= 19 && SINCE_19) }
     const pins = Object.entries(cases).map(([name, commands]) => digested([name, () => samplesOf(commands, version)]))
     assertPinned('transactions', version, pins)
   }

@@ -69,8 +69,13 @@ export class CommandContext extends Arguments {
   get nowMs(): number {
     const { nowMs } = this.#moment
     if (nowMs !== 0) return commandTime(this.#keyspace, nowMs)
+    throw this.unknownTime()
+  }
+
+  /** Returns the error of a command that lacks a usable time. A script that has called it has no effect either. */
+  unknownTime(): ReplyError {
     this.lacksTime = true
-    throw new ReplyError('TRYAGAIN the time is not known')
+    return new ReplyError('TRYAGAIN the time is not known')
   }
 
   /** Like {@link nowMs}, but never before a time that was drawn for one of the keys, which the command must write. */

@@ -16,6 +16,9 @@ const Code = { noField: -2, noTtl: -1, unmet: 0, done: 1, deleted: 2 } as const
 /** Stands for an expiry time that has passed when it is set: the field is deleted at once. */
 export const PASSED = -1
 
+/** A TTL that would end this long before fields that have expired shows that the clocks were set back. */
+const MAX_LENGTHENING_MS = 1000
+
 /** The TTL that a command gives to fields. */
 export interface FieldTtl {
   /** The time since 1970 if `isTime`, and otherwise a duration. */
@@ -101,13 +104,18 @@ export const FIELD_TTLS: Declarations = {
 /**
  * `hlapse key time [PURGE]` expires all fields that are due at a time. If they are too many to remove at once, it only
  * records that they have expired, which hides them from all commands. With `PURGE` it also removes some of them.
+ *
+ * Those that have expired are due at any time, even 0, in a format that purges without a time. A time that covered them
+ * would be ahead of clocks that were set back, and would expire the live fields of a hash that has replaced this one.
  */
 function deleteExpired(context: CommandContext): void {
   const hash = context.find(context.keys[0], 'hash')
   const atMs = Math.min(Math.max(0, context.number(0)), Number.MAX_SAFE_INTEGER - 1)
-  const due = hash?.fieldsDueAt(atMs) ?? 0
+  const purges = context.word(1) === 'PURGE'
+  const expiredMs = hash !== null && purges && context.keyspace.format.purgesWithoutTime ? expiredUntil(hash) : 0
+  const due = hash?.fieldsDueAt(Math.max(atMs, expiredMs)) ?? 0
   context.out.integer(due)
-  if (hash !== null && due > 0) noteExpiry(context.keyspace, expireFields(hash, due, context.word(1) === 'PURGE'))
+  if (hash !== null && due > 0) noteExpiry(context.keyspace, expireFields(hash, due, purges))
 }
 
 /** Whether a field has expired, but is still stored. */
@@ -170,8 +178,11 @@ function searchLive(hash: Collection, n: number): number {
 export function expiryOf(context: CommandContext, hash: Collection, key: Uint8Array, { ms, isTime }: FieldTtl): number {
   const nowMs = isTime ? context.nowMs : Math.max(context.nowMs, hash.stamps.timeOf(stampOf(hash, key)))
   const expiresAt = isTime ? ms : nowMs + ms
-  // The field must not count as one of those that have expired already.
-  return expiresAt > nowMs ? Math.max(expiresAt, expiredUntil(hash) + 1) : PASSED
+  if (expiresAt <= nowMs) return PASSED
+  // The field must not count as one of those that have expired already. Their purge ends that constraint.
+  const minMs = expiredUntil(hash) + 1
+  if (minMs - expiresAt > MAX_LENGTHENING_MS && context.keyspace.format.purgesWithoutTime) throw context.unknownTime()
+  return Math.max(expiresAt, minMs)
 }
 
 function remainingMs(context: CommandContext, expiresAt: number, stamp: number): number {

@@ -47,7 +47,7 @@ test('one stops its replica; skipping it marks it as failed, and a backup keeps 
       string,
     ]
     await run(data, FATAL, async (db, failures) => {
-      await db.call('set', 'later', 2 ** 50)
+      await db.call('set', 'later', 2 ** 46)
       await db.call('set', 'now', 1)
       await until(() => failures.length > 0, 'the replica stops')
       assert.instance(failures[0], RangeError)

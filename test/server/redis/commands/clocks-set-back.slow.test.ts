@@ -146,6 +146,57 @@ test('a purge that was proposed after the correction spares the fields of a hash
     assert.is(await redis.call('HLEN', 'h'), 1)
   }))
 
+/** Sets the clocks back while the hash `h` stores many expired fields. Returns a function that resumes their purge. */
+async function setBackDuringPurge(cluster: Sites): Promise<() => void> {
+  const redis = cluster.sites[0].redis()
+  const fields = Array.from({ length: 6500 }, (_, at) => [`f${at}`, 1]).flat()
+  await redis.call('HSET', 'h', 'f', 1, 'lasting', 1)
+  await redis.call('HSETEX', 'h', 'PX', 500, 'FIELDS', fields.length / 2, ...fields)
+  const expiries = cluster.sites.map(({ machine }) => Object.assign(machine.expiries, { due: () => [] }))
+  await cluster.sleep(1000)
+  assert.is(await redis.call('HLEN', 'h'), 2)
+  setBack(cluster)
+  return () => expiries.map((one) => Reflect.deleteProperty(one, 'due'))
+}
+
+for (const ttl of [
+  ['HSETEX', 'h', 'PX', 1000, 'FIELDS', 1, 'f', 1],
+  ['HPEXPIRE', 'h', 1000, 'FIELDS', 1, 'f'],
+  ['HGETEX', 'h', 'PX', 1000, 'FIELDS', 1, 'f'],
+]) {
+  test(`${ttl[0]} is refused until a purge that the correction has interrupted is over, and then lasts as it says`, () =>
+    withCluster(async (cluster) => {
+      const redis = cluster.sites[0].redis()
+      const resume = await setBackDuringPurge(cluster)
+      await atOnce(cluster, redis, 'SET', 'k', 1, 'PX', 1000)
+      assert.match(((await redis.call(...ttl)) as Failure).text, /^TRYAGAIN/)
+      assert.equal(await redis.call('HTTL', 'h', 'FIELDS', 1, 'f'), [-1])
+      resume()
+      await atOnce(cluster, redis, ...ttl)
+      assert.is(await redis.call('HLEN', 'h'), 2)
+      await cluster.sleep(1200)
+      assert.equal(await redis.call('HKEYS', 'h'), ['lasting'])
+    }))
+}
+
+test('in format 18 such a purge waits without proposing anything, and the upgrade completes it', () =>
+  withCluster(
+    async (cluster) => {
+      const { sites, sleep } = cluster
+      const redis = sites[0].redis()
+      ;(await setBackDuringPurge(cluster))()
+      await atOnce(cluster, redis, 'HSETEX', 'h', 'EX', 1, 'FIELDS', 1, 'old', 1)
+      await sleep(3000)
+      assert.is((await sites[0].cost(() => sleep(1000))).instances, 0)
+      await sites[0].runner.change({ kind: 'upgrade' }, false)
+      await atOnce(cluster, redis, 'HPEXPIRE', 'h', 1000, 'FIELDS', 1, 'f')
+      await sleep(1200)
+      assert.equal(((await redis.call('HKEYS', 'h')) as string[]).sort(), ['lasting', 'old'])
+      for (const { machine } of sites) assert.ok(machine.liveBytes < 2000, `${machine.liveBytes} bytes`)
+    },
+    { format: 18 },
+  ))
+
 test('format 17 keeps the stamps, and its upgrade lowers them before the first renewal', () =>
   withCluster(
     async (cluster) => {
@@ -201,6 +252,57 @@ function corrected(commands = 'set k 1 px 60000'): Store {
   store.say(commands)
   store.nowMs -= HOUR_MS
   return store
+}
+
+/** What may happen to the hash `h` between the proposal of a purge and its execution. Each leaves live fields. */
+const CHANGES = [
+  'hlen h',
+  'del h; hsetex h ex 600 fields 2 f0 1 new 1',
+  'hsetex g ex 600 fields 2 f0 1 f6000 1; rename g h',
+  'hset h f0 2 f6000 2',
+  'copy h g; del h; copy g h',
+  'hsetex h ex 7200 fields 2 f0 3 f6000 3',
+]
+
+for (const [steps, isRestarted, format] of [
+  [0, false, 19],
+  [1, true, 19],
+  [2, false, 18],
+  [1, true, 18],
+] as const) {
+  const scene = `after ${steps} step(s) in format ${format}${isRestarted ? ' and a restart' : ''}`
+  test(`purges that are late or repeated remove all expired fields and no others, ${scene}`, () => {
+    const purgesOf = ({ store, nowMs }: Store) =>
+      [...store.expiries.due(nowMs, () => true)].filter((one) => one !== null)
+    const fields = Array.from({ length: 6500 }, (_, at) => `f${at} 1`).join(' ')
+    for (const change of CHANGES) {
+      let one = new Store()
+      one.store.versioning.useVersion({ format, machine: 0 })
+      one.say(`hset h lasting 1; hsetex h px 501 fields 1 next 1; hsetex h px 500 fields 6500 ${fields}`)
+      one.nowMs += 500
+      assert.is(one.say('hlen h'), ':2')
+      for (let step = 0; step < steps; step++) for (const purge of purgesOf(one)) applyMetered(one.store, purge)
+      const early = format === 19 ? purgesOf(one) : []
+      one.nowMs -= HOUR_MS
+      const late = [...early, ...purgesOf(one)]
+      if (isRestarted) {
+        const chunks = Array.from(one.store.snapshot(), (chunk) => chunk.slice())
+        one = Object.assign(new Store(), { nowMs: one.nowMs })
+        one.store.restore(chunks)
+      }
+      one.store.versioning.useVersion({ format: 19, machine: 0 })
+      one.settle()
+      late.push(...purgesOf(one))
+      one.say(change)
+      const live = one.say('hgetall h')
+      for (let round = 0; round < 4; round++) {
+        for (const purge of [...late, ...purgesOf(one)]) applyMetered(one.store, purge)
+        assert.is(one.say('hgetall h'), live, change)
+      }
+      assert.equal([purgesOf(one), one.store.liveBytes < 2000], [[], true], change)
+      assert.is(one.say('hsetex h px 1000 fields 1 f1 1; hpttl h fields 1 f1'), '*1 :1000', change)
+    }
+  })
 }
 
 for (const source of ['its memory', 'a snapshot']) {

@@ -65,8 +65,10 @@ const OLDER_FORMAT: readonly Mutant[] = [
   early('refusesRounding', 17),
   early('timesTokens', 17),
   early('lowersStamps', 18),
+  early('purgesWithoutTime', 19),
   // The comparison with the releases calls no JSON transactions.
   { ...early('checksTimers', 18), detector: { by: 'test', file: 'system/upgrade/transactions-format.test.ts' } },
+  { ...early('boundsTimers', 19), detector: { by: 'test', file: 'system/upgrade/transactions-format.test.ts' } },
   unchecked('a footprint', ignored('store/key-value/machine.ts', 'keys, this.format)', 'this.format')),
   unchecked('the key of an item', { file: OPERATIONS, from: 'keyLength > format.maxKeyBytes', to: 'keyLength > 8192' }),
   unchecked('the footprint of a data command', ignored(OPERATIONS, 'keyEnd, end, format), keys', 'format')),
