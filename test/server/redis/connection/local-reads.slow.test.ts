@@ -109,12 +109,14 @@ withReadOnly('a replica that has just been cut off shows no key that has expired
   assert.is.not((await read)[0], 'v')
 })
 
-withReadOnly('a replica without the agreed time asks a quorum for keys with a TTL', async ({ site, ask }) => {
+withReadOnly('a replica without the agreed time asks a quorum for keys that may be due', async ({ site, ask }) => {
   await ask('SET e v PX 60000; HSET h f v; HPEXPIRE h 60000 FIELDS 1 f')
   site.runner.member.time.now = () => null
   // This is the state after the first seconds without the time, in which no request is held or refused any more.
   site.runner.member.timeHold.mustHold = () => false
   assert.equal(await ask('GET k'), ['old', 0])
+  for (const text of ['GET e', 'HGET h f']) assert.equal(await ask(text), ['v', 0])
+  site.runner.member.time.latest = () => site.process.wall() + 61_000
   for (const text of ['GET e', 'HGET h f']) assert.equal(await ask(text), ['v', 1])
 })
 
