@@ -27,7 +27,10 @@ import type { Proposals } from './writes/proposals.ts'
 
 /** A member, or a follower. */
 export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
-  readonly expiries: Pick<Expiries, 'stampTime' | 'before' | 'mayBeDue' | 'mayAnyBeDue' | 'seesDue' | 'latestMs' | 'dueIn'>
+  readonly expiries: Pick<
+    Expiries,
+    'stampTime' | 'before' | 'mayBeDue' | 'mayAnyBeDue' | 'seesDue' | 'latestMs' | 'dueIn'
+  >
   readonly listings: ListingExpiries
   readonly proposals: Pick<Proposals, 'submit'>
   readonly freshness: Pick<Freshness, 'ageMs' | 'ask' | 'want'>
