@@ -116,7 +116,8 @@ async function openParts<Made>(
     const security = await securityOf(resolved, asked, null)
     return construct({ ...common, self: asked, engine, security, disk: null, epochStart: null })
   }
-  const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal ?? DEFAULT_JOURNAL)
+  const mayUpgrade = resolved.upgradeAfterMs < Number.POSITIVE_INFINITY
+  const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal ?? DEFAULT_JOURNAL, mayUpgrade)
   try {
     // Test that the machine can take a snapshot, but only at the first start. At a later one its state is about to be
     // replaced, and a crash may have left it unreadable.

@@ -151,7 +151,8 @@ export interface ReplicaOptions<Machine extends StateMachine = StateMachine> ext
   /**
    * The time in ms after which the cluster upgrades automatically, from when all members first support a newer cluster
    * version. Restarts do not reset it; a member with an older release does. All members must also have been up for the
-   * last hundredth of it. `Infinity` on any member disables automatic upgrades. Default 86,400,000 (a day).
+   * last hundredth of it. `Infinity` on any member disables automatic upgrades. Default 86,400,000 (a day). A format
+   * before that of the previous release is raised at once; with `Infinity`, such a data directory is refused.
    */
   readonly upgradeAfterMs?: number
   /**

@@ -22,8 +22,8 @@ export interface ReplicaPlatform {
   readonly random: () => number
   randomBytes(count: number): Uint8Array
   loadEngine(replicas: number): Promise<Engine>
-  /** Opens or creates the data directory, with its journal and checkpoints. */
-  openDisk(path: string, owner: Owner, journal: JournalKind): Promise<Disk>
+  /** Opens or creates the data directory, with its journal and checkpoints. See `DataDirectory.open`. */
+  openDisk(path: string, owner: Owner, journal: JournalKind, mayUpgrade?: boolean): Promise<Disk>
   chooseServer(wanted: ServerKind | null): Promise<ChosenServer>
   /** Rejects if the address of the replica shows that its id is wrong. */
   assertOwnMachine(self: LocalNode): Promise<void>
@@ -37,7 +37,7 @@ const SYSTEM: ReplicaPlatform = {
   random: Math.random,
   randomBytes,
   loadEngine: (replicas) => loadEngine({ replicas }),
-  openDisk: async (path, owner, journal) => openDisk(await DataDirectory.open(path, owner, journal)),
+  openDisk: async (...args) => openDisk(await DataDirectory.open(...args)),
   chooseServer,
   assertOwnMachine,
   transport: (links) => new WebSocketTransport(links),

@@ -184,9 +184,9 @@ export class ReplicaService implements Service {
 
   /** Why the replica is not ready; null if it is. Reading it also logs the reason if that has changed. */
   get notReady(): NotReady | null {
-    const { notReady, isClosing } = this.#runner.node
+    const { notReady, node } = this.#runner
     const text = notReady?.text ?? null
-    if (text !== this.#loggedReason && !isClosing) {
+    if (text !== this.#loggedReason && !node.isClosing) {
       this.#loggedReason = text
       this.#readinessLog.update(text)
     }
@@ -229,9 +229,9 @@ export class ReplicaService implements Service {
     return this.#runner.shared.notices.broadcast(notice)
   }
 
-  onBroadcast(listener: BroadcastListener, onLoss: LossListener = () => {}, onRemoval = () => {}): () => void {
-    const { notice, noticeLoss, removal } = this.#runner.shared.listeners
-    const stops = [notice.add(listener), noticeLoss.add(onLoss), removal.add(onRemoval)]
+  onBroadcast(listener: BroadcastListener, onLoss: LossListener = () => {}): () => void {
+    const { notice, noticeLoss } = this.#runner.shared.listeners
+    const stops = [notice.add(listener), noticeLoss.add(onLoss)]
     return () => {
       for (const stop of stops) stop()
     }
@@ -356,6 +356,7 @@ export class ReplicaService implements Service {
   /** Warns while some members support a newer version than the cluster uses. */
   get #upgradeWarnings(): string[] {
     const { members, upgrade } = this.#runner
+    if (upgrade.whyNotServed !== null) return [upgrade.whyNotServed]
     // A cluster cannot upgrade before its bootstrap.
     if (members === null || this.clusterId === null || isSameClusterVersion(upgrade.highest, members.clusterVersion))
       return []

@@ -1,6 +1,7 @@
 import { readToken } from '../../consensus/codec/token.ts'
 import type { PortMetrics } from '../../consensus/metrics/metrics.ts'
 import type { Logger } from '../../consensus/node/base/logger.ts'
+import { blocksOperators } from '../../consensus/node/base/not-ready.ts'
 import type { Requests, Resume } from '../../consensus/node/base/requests.ts'
 import { Subscribers } from '../../consensus/node/subscribers.ts'
 import { CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -198,8 +199,8 @@ export class Routes {
     if (target.name === 'metrics') return void this.#metrics(reply)
     if (target.name === 'members' && method !== 'post') return reply.json(this.#replica.members())
     if (target.name === 'readyz') return this.#whenReady(reply, () => this.#ready(reply, isForWrites))
-    if (target.name === 'backup') return this.#whenReady(reply, () => void this.#backup(call))
-    if (target.name === 'members') return this.#whenReady(reply, () => this.#readChange(call))
+    if (target.name === 'backup') return this.#whenOperable(reply, () => void this.#backup(call))
+    if (target.name === 'members') return this.#whenOperable(reply, () => this.#readChange(call))
     // During a change of epoch, the commands of the remaining routes wait in the replica.
     const { notReady, isChanging } = this.#replica
     const mayBeLocal = call.maxAgeMs > 0 && (target.name === 'transaction' || target.name === 'call')
@@ -227,6 +228,12 @@ export class Routes {
 
   #whenReady(reply: HttpReply, serve: () => void): void {
     this.#afterChange(reply, (refusal) => (refusal === null ? serve() : reply.refuse(ErrorCode.notReady, refusal.text)))
+  }
+
+  #whenOperable(reply: HttpReply, serve: () => void): void {
+    this.#afterChange(reply, (refusal) =>
+      blocksOperators(refusal) ? reply.refuse(ErrorCode.notReady, refusal.text) : serve(),
+    )
   }
 
   #readChange({ reply, head }: HttpCall): void {

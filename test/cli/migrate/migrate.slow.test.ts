@@ -325,17 +325,6 @@ withRedis('long strings and long keys make a round trip, without their runs of z
   await assertRun([...importing(source.port, port), '--replace'], 1, /^3 keys +equal\n1 keys +changed/)
 })
 
-withRedis('a target at format 13 refuses long strings and long keys one by one, and keeps no part', async () => {
-  const source = await startRedis()
-  machine.versioning.useVersion({ format: 13, machine: 0 })
-  await ask(source, 'setbit large 0 1', `setbit large ${2 ** 23} 1`, `set ${'k'.repeat(1025)} 1`, 'set small 1')
-  const { code, stdout, stderr } = await runCli(importing(source.port))
-  assert.equal([code, stdout.replaceAll(/ +/g, ' ')], [1, '1 keys copied\n2 keys refused\n'])
-  assert.match(stderr, /string exceeds maximum allowed size \(1048576 bytes\): database 0: "large"/)
-  assert.match(stderr, /a key has at most 1024 bytes: database 0: "kkk/)
-  assert.equal(await converse(server.port, ['keys *']), ['*1 $5 small'])
-})
-
 withRedis(
   'import --check lists what is unsupported, and a plain import warns of the keys that it refuses',
   async () => {

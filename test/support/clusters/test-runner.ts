@@ -40,7 +40,7 @@ export interface TestRunnerOptions
     Partial<Pick<ReplicaPlatform, 'clock' | 'random' | 'randomBytes' | 'transport'>> {
   /** The number of initial members; 1 by default. */
   readonly replicas?: number
-  /** The format of the cluster; by default the latest. */
+  /** The format of the cluster; by default the latest. The replica claims to be the last release that serves it. */
   readonly format?: number
   /** The parts of the data directory; the missing ones are in memory. Without it, the durability is `memory`. */
   readonly disk?: Pick<Disk, 'journal'> & Partial<Disk>
@@ -70,7 +70,7 @@ export function testRunner({
   overrides = {},
   ...settings
 }: TestRunnerOptions = {}): EpochRunner {
-  const options = resolveOptions({
+  const resolved = resolveOptions({
     ...(settings.join === undefined && { id, peers: Array.from({ length: replicas }, (_, i) => memberAddress(i)) }),
     ...(given === undefined ? { durability: 'memory' } : { data: 'in memory' }),
     secret: 'the secret of the tests',
@@ -78,6 +78,7 @@ export function testRunner({
     machine,
     ...settings,
   })
+  const options = { ...resolved, known: { ...resolved.known, format: Math.min(format + 1, FORMAT_VERSION) } }
   const self = selfByOptions(options, { ...options.known, format })
   const { make } = options.engine === 'wasm' ? wasmEngine : referenceEngine
   const parts = {

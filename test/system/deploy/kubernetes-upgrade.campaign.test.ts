@@ -5,7 +5,7 @@ import { rejects } from '../../support/throws.ts'
 import { EXTRACT_PREVIOUS } from './files.ts'
 import { COUNTER, Namespace } from './namespace.ts'
 
-const test = suite('an upgrade of the chart of 0.7.0 without TLS')
+const test = suite('an upgrade of the chart of 0.8.0 without TLS')
 
 const UPGRADE = 'helm upgrade epaxos deploy/chart --reset-then-reuse-values --set'
 

@@ -1,7 +1,6 @@
 /** Commands at and around the limits that differ between formats. Digests pin each case: add cases, and edit none. */
 import { readU16, writeU16 } from '../../../src/core/base/bytes.ts'
 import { TABLE } from '../../../src/server/redis/commands/index.ts'
-import { countReceivers } from '../../../src/server/redis/scripting/script-messages.ts'
 import { LATEST_FORMAT } from '../../../src/store/base/format.ts'
 import { Arguments, ReplyError } from '../../../src/store/commands/handler/arguments.ts'
 import { takes } from '../../../src/store/commands/handler/definition.ts'
@@ -245,7 +244,8 @@ export const WITH_RECEIVERS = 'receivers'
 
 function* receivers(): Iterable<Uint8Array> {
   const keys = ['a', 'bb']
-  const counts = countReceivers(keys.map(bytesOf), (kind, { length }) => (kind === 'channels' ? length : 0))
+  // For each key, the receivers of the channel and of the shard channel.
+  const counts = new Uint8Array(Uint32Array.of(1, 0, 2, 0).buffer)
   const text =
     "return {#ARGV, redis.call('publish', KEYS[2], ARGV[1]), " +
     "redis.call('spublish', 'a', ''), redis.call('publish', 'c', '')}"

@@ -84,16 +84,27 @@ export class Operator {
   }
 
   /** Runs an action under load. Then it pauses the load, and checks the cluster. */
-  async step(action: () => Promise<unknown>, { endsWrites = false } = {}): Promise<void> {
+  async step(action: () => Promise<unknown>): Promise<void> {
     const application = await Application.start(this.cluster, this.#initial, this.acknowledged, this.features)
     try {
       await this.#until('writes before the step', application.progress())
       await action()
-      if (!endsWrites) await this.#until('writes after the step', application.progress())
+      await this.#until('writes after the step', application.progress())
     } finally {
       await application.stop()
     }
     await this.check()
+  }
+
+  /** Kills all members while the application writes. */
+  async killUnderLoad(): Promise<void> {
+    const application = await Application.start(this.cluster, this.#initial, this.acknowledged, this.features)
+    try {
+      await this.#until('writes before the kill', application.progress())
+      await Promise.all(this.cluster.ids.map((id) => this.cluster.stop(id, 'SIGKILL')))
+    } finally {
+      await application.stop()
+    }
   }
 
   /** Fails unless all members have every acknowledged write, and the same state hash. */

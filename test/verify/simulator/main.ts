@@ -75,6 +75,7 @@ const ONLY: Readonly<Record<string, (options: Options) => boolean>> = {
   followers: ({ applications }) => applications?.scenarios.includes('followers') === true,
   waiters: ({ applications }) => applications?.scenarios.includes('waiters') === true,
   upgrades: ({ upgrades }) => upgrades !== undefined,
+  skips: ({ upgrades }) => upgrades?.fromFormat !== undefined,
   collections: ({ strings }) => strings !== undefined,
   long: ({ strings }) => strings?.longKeyBytes !== undefined,
   applications: ({ applications }) => applications !== undefined,

@@ -1,10 +1,11 @@
-import { FORMAT_VERSION, MIN_CLUSTER_VERSION } from '../../../src/core/protocol/cluster-version.ts'
+import { FORMAT_VERSION, OLDEST_MEMBER_FORMAT } from '../../../src/core/protocol/cluster-version.ts'
 import { quorums } from '../../../src/core/protocol/quorums.ts'
 import { MAX_SLOTS_AHEAD } from '../../../src/core/protocol/ranges.ts'
 import { DEFAULT_TIMING } from '../../../src/core/protocol/timing.ts'
 import type { Random } from '../../support/random.ts'
 import type { ApplicationOptions } from './applications/applications.ts'
 import { drawChanges, drawClockFaults, drawSlews, type Fault } from './faults/fault-plan.ts'
+import type { UpgradeOptions } from './operations/upgrades.ts'
 import { type Options, stream } from './options.ts'
 import { CAPABILITIES, type Capability } from './workloads/demanding-machine.ts'
 
@@ -61,10 +62,16 @@ export function withChanges(options: Options): Options {
   }
 }
 
-/** Adds a second binary to some of the runs with membership changes. */
+/** Adds a second binary to some of the runs with membership changes. Some of those skip releases. */
 export function withUpgrades(options: Options): Options {
   const isDrawn = options.changes !== undefined && stream(options.seed, 'upgrades or not').chance(0.3)
-  return isDrawn ? withTwoBinaries(options) : options
+  if (!isDrawn) return options
+  const drawn = withTwoBinaries(options)
+  const random = stream(options.seed, 'skipped releases')
+  // The ports have no code for the formats that are not served, so they cannot play an earlier release.
+  if (options.applications !== undefined || random.chance(0.5)) return drawn
+  const fromFormat = OLDEST_MEMBER_FORMAT + random.below(FORMAT_VERSION - 1 - OLDEST_MEMBER_FORMAT)
+  return { ...drawn, upgrades: { ...(drawn.upgrades as UpgradeOptions), fromFormat } }
 }
 
 /**
@@ -74,14 +81,12 @@ export function withUpgrades(options: Options): Options {
 export function withTwoBinaries(options: Options, restartsOften?: boolean): Options {
   const random = stream(options.seed, 'two programs')
   const [everyMs, afterMs] = [random.pick([100, 300]), random.pick([500, 1e9])]
-  const fromFormat = MIN_CLUSTER_VERSION.format + (options.seed % (FORMAT_VERSION - MIN_CLUSTER_VERSION.format))
-  if (restartsOften ?? random.chance(0.2))
-    return { ...options, upgrades: { everyMs, afterMs, restartsOften: true, fromFormat } }
+  if (restartsOften ?? random.chance(0.2)) return { ...options, upgrades: { everyMs, afterMs, restartsOften: true } }
   const { network, disk } = options
   const [distanceMs, jitterMs] = [Math.min(network.distanceMs, 5), Math.min(network.jitterMs, 1)]
   return {
     ...options,
-    upgrades: { everyMs: everyMs / 2, afterMs, fromFormat },
+    upgrades: { everyMs: everyMs / 2, afterMs },
     network: { ...network, distanceMs, jitterMs, loss: 0, lostCommit: 0, lostOk: 0, deaf: 0 },
     disk: { ...disk, maxMs: Math.min(disk.maxMs, disk.minMs + 2) },
   }

@@ -7,7 +7,6 @@ export class Listeners {
   readonly outage = new Topic<[isCutOff: boolean]>()
   readonly notice = new Topic<Parameters<BroadcastListener>>()
   readonly noticeLoss = new Topic<Parameters<LossListener>>()
-  readonly removal = new Topic()
   /** A peer has connected. */
   readonly link = new Topic<[peer: number, announcement: Announcement]>()
 }

@@ -567,10 +567,10 @@ export interface Requests {
 
   /**
    * Calls `listener` with each notice that other members {@link broadcast}. The bytes are read-only. Calls `onLoss`
-   * if notices may have been lost, before any later one of their sender. Calls `onRemoval` when this replica is being
-   * removed, as the last chance to broadcast. None of them may throw. Returns a function that unsubscribes.
+   * if notices may have been lost, before any later one of their sender. Neither may throw. Returns a function that
+   * unsubscribes.
    */
-  onBroadcast(listener: BroadcastListener, onLoss?: LossListener, onRemoval?: () => void): () => void
+  onBroadcast(listener: BroadcastListener, onLoss?: LossListener): () => void
 }
 
 /** All that the public class `Replica` needs of a member or a follower. */

@@ -135,7 +135,6 @@ export class EpochEnd {
     // The response to an executed command may still cause a notice.
     if (this.#hasEndedNotices || proposals.responses.pending) return
     this.#hasEndedNotices = true
-    options.listeners.removal.emit()
     options.notices.end()
   }
 

@@ -28,12 +28,6 @@ export class Flight {
   get finalResponse(): GroupResponse | null | undefined {
     return this.response?.outcome === 'unknown' ? this.late : this.response
   }
-
-  /** Sends the messages of the writes that have executed and whose replies are not written. It may be called again. */
-  publish(): void {
-    const response = this.finalResponse
-    if (response?.outcome === 'done') this.group.publish(response.results)
-  }
 }
 
 /** Returns a response that stays valid after its callback has returned. */

@@ -267,7 +267,7 @@ export class Pipeline {
       this.#unsettled++
       whenSettled(response, (late) => this.#onSettled(flight, late))
     }
-    if (this.#signal.aborted) return this.#settleUnreplied(flight)
+    if (this.#signal.aborted) return this.#settleUnreplied()
     if (response?.outcome === 'refused' && response.code === ErrorCode.busy && flight.group.writes) {
       // Reads are sent again apart from the writes, so that they do not fail with them.
       flight.isRetried = (response.lateMs === undefined || flight.group.isMixed) && this.retries.refused(flight.group)
@@ -292,16 +292,14 @@ export class Pipeline {
 
   #onSettled(flight: Flight, response: GroupResponse): void {
     flight.late = retained(response)
-    // The messages of a flight that still awaits its turn to reply must not overtake those of earlier ones.
-    if (!this.#flights.includes(flight)) this.#settleUnreplied(flight)
+    if (!this.#flights.includes(flight)) this.#settleUnreplied()
     if (response.outcome === 'unknown' && response.isSettled !== true) this.#listener.lostOrder()
     else this.#unsettled--
   }
 
   /** Handles a response to a flight that has left the pipeline, and whose results no client gets. */
-  #settleUnreplied(flight: Flight): void {
+  #settleUnreplied(): void {
     this.#listener.guard(() => {
-      flight.publish()
       this.#undelivered.putBackIfEnded()
       this.#settleLastMessages()
     })
@@ -324,7 +322,7 @@ export class Pipeline {
     if (group.plans[0]?.isAlone === true) this.chunks = []
     if (response?.outcome === 'unknown') {
       this.#undelivered.add(flight)
-      this.#settleUnreplied(flight)
+      this.#settleUnreplied()
     }
     if (followUp !== null) this.#followUp(flight, followUp)
     else {
@@ -375,19 +373,12 @@ export class Pipeline {
       this.#undelivered.add(flight)
     }
     if (hasWrites) for (const { group } of flights) this.#listener.guard(() => group.publishLeading())
-    // The cause of the abort may be a result that cannot be decoded.
-    for (const flight of flights) this.#listener.guard(() => flight.publish())
     this.#undelivered.putBackIfEnded()
     if (!hasWrites) return
     this.#listener.guard(() => {
       this.#lastMessages = this.#listener.lastMessages(flights)
       this.#settleLastMessages()
     })
-  }
-
-  /** Sends the messages of the executed writes now, instead of with their replies. */
-  publishExecuted(): void {
-    for (const flight of this.#flights) flight.publish()
   }
 
   #closeStream(): void {

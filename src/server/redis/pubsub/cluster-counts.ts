@@ -122,7 +122,7 @@ export class ClusterCounts {
     return { kind, name, listeners: Array.from(counts, ([roles, count]): Listeners => ({ count, roles })) }
   }
 
-  /** Sends the counts that have changed. Call it before the replies of a turn, if the format of the cluster allows. */
+  /** Sends the counts that have changed. Call it before the replies of a turn. */
   announce(): void {
     if (!this.#hasAsked) this.#notices.askForCounts('all')
     this.#hasAsked = true

@@ -96,11 +96,10 @@ export class Notices {
   /**
    * @param address at which clients reach this port
    * @param onLoss called if messages that were published at a member may have been lost
-   * @param onRemoval called when this member is being removed, as the last chance to publish
    */
-  start(address: string, onLoss?: LossListener, onRemoval?: () => void): void {
+  start(address: string, onLoss?: LossListener): void {
     this.#address = address
-    this.#end = this.#replica.onBroadcast((...notice) => this.#onBroadcast(...notice), onLoss, onRemoval)
+    this.#end = this.#replica.onBroadcast((...notice) => this.#onBroadcast(...notice), onLoss)
     this.#announce()
   }
 

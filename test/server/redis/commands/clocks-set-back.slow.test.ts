@@ -197,25 +197,6 @@ test('in format 18 such a purge waits without proposing anything, and the upgrad
     { format: 18 },
   ))
 
-test('format 17 keeps the stamps, and its upgrade lowers them before the first renewal', () =>
-  withCluster(
-    async (cluster) => {
-      const { sites, sleep } = cluster
-      const redis = sites[0].redis()
-      const renewedMs = async () => {
-        await atOnce(cluster, redis, 'PEXPIRE', 'k', 60_000)
-        return ((await redis.call('PEXPIRETIME', 'k')) as number) - sites[0].process.wall()
-      }
-      await redis.call('SET', 'k', 1, 'PX', 60_000)
-      setBack(cluster)
-      await sleep(5000)
-      assert.ok((await renewedMs()) > HOUR_MS)
-      await sites[0].runner.change({ kind: 'upgrade' }, false)
-      assert.ok(Math.abs((await renewedMs()) - 60_000) < 200)
-    },
-    { format: 17 },
-  ))
-
 /** One store whose own commands the test proposes and applies. */
 class Store extends LocalClient {
   #polledMs = 0

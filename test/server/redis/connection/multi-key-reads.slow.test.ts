@@ -1,7 +1,6 @@
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { rolloverOf } from '../../../../src/consensus/node/epochs/changes.ts'
-import { FORMAT_VERSION } from '../../../../src/core/protocol/cluster-version.ts'
 import type { CoreHandle } from '../../../../src/core/protocol/handle.ts'
 import { MessageType } from '../../../../src/core/protocol/messages.ts'
 import { type Site, type Sites, withSites } from '../../../support/sites/sites.ts'
@@ -29,12 +28,7 @@ interface Fixture extends Sites {
 }
 
 /** Defines a test in which the keys `x:a` and `y:b` have the value `old`. */
-function withKeys(
-  name: string,
-  body: (fixture: Fixture) => Promise<void>,
-  roundTripMs = LAN_MS,
-  format = FORMAT_VERSION,
-): void {
+function withKeys(name: string, body: (fixture: Fixture) => Promise<void>, roundTripMs = LAN_MS): void {
   test(name, () =>
     withSites(
       async (cluster) => {
@@ -50,7 +44,7 @@ function withKeys(
         await cluster.sleep(1000)
         await body({ ...cluster, site, read, write })
       },
-      { roundTripMs, format },
+      { roundTripMs },
     ),
   )
 }
@@ -127,15 +121,6 @@ for (const [name, text] of [
     assert.equal(await call(['x:a'], ['y:b']), [['old', 'old'], 'log'])
   })
 }
-
-withKeys(
-  'a read-only script goes through the log below format 18',
-  async (fixture) => {
-    assert.equal(await (await cachedScript(fixture))(['x:a']), [['old'], 'log'])
-  },
-  LAN_MS,
-  17,
-)
 
 withKeys('a read-only script is repeated in the log if its key is written after the probe', async (fixture) => {
   const call = await cachedScript(fixture)

@@ -53,7 +53,7 @@ export const CLUSTER_VERSIONS: readonly Mutant[] = [
     patches: [
       {
         file: 'consensus/node/epochs/upgrade.ts',
-        from: '.filter(({ id }) => !supports(this.#neededBy(id), highest))',
+        from: '.filter(({ id }) => !supports(this.#neededBy(id), version))',
         to: '.filter(() => false)',
       },
     ],

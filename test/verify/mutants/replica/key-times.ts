@@ -23,7 +23,7 @@ export const KEY_TIMES: readonly Mutant[] = [
   mutant('a checkpoint omits them', BOOKKEEPING, 'times.latestUs + expired.latestUs === 0', 'times.latestUs >= 0'),
   mutant('they are never folded', BOOKKEEPING, 'times.size < MIN_TIMES', 'true'),
   mutant('they outlast a step of the clocks', BOOKKEEPING, 'times.fold(maxUs)', 'times.fold()'),
-  mutant('a connection does not order its scripts', 'server/redis/commands/scripts.ts', ', ...order]', ']'),
+  mutant('a connection does not order its scripts', 'server/redis/commands/scripts.ts', ', order]', ']'),
   mutant('expiries are never forgotten', BOOKKEEPING, 'expired.forget(expiredUs)', 'void 0', EXPIRY_TEST),
   mutant('a checkpoint omits expiries', BOOKKEEPING, 'expired.replaceWith(newExpired)', '', EXPIRY_TEST),
   mutant('an expiry overtakes no group', CHECK, 'leadMs > 0 &&', 'leadMs < 0 &&', EXPIRY_TEST),

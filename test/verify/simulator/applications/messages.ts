@@ -98,13 +98,8 @@ export class Messages implements Scenario {
       await inspector.sleep(POLL_MS)
     }
     for (const subscriber of this.#subscribers) this.#checkOrder(subscriber)
-    if (this.#isLogged) this.#checkRestarts()
+    this.#checkRestarts()
     for (const { client } of this.#subscribers) client.close()
-  }
-
-  /** Whether all scripts deliver their messages through the log. Only then is the order of a key checked. */
-  get #isLogged(): boolean {
-    return this.#world.options.upgrades === undefined
   }
 
   /** The acknowledged messages that a subscriber must have, by publisher and in order. */
@@ -116,7 +111,7 @@ export class Messages implements Scenario {
     const messages = subscriber.client.messages.map((message) => message.split(' '))
     const names = new Set(messages.map(([name]) => name))
     const missing = this.#owed(subscriber).flatMap(([name]) => (names.has(name) ? [] : name))
-    for (const [at, key] of this.#isLogged ? KEYS.entries() : []) {
+    for (const [at, key] of KEYS.entries()) {
       const last = messages.findLast((words) => words[1] === key)
       if (last !== undefined && Number(last[2]) < (numbers[at] as number)) missing.push(`${key} ${numbers[at]}`)
     }
@@ -137,7 +132,7 @@ export class Messages implements Scenario {
       const skipped = owed.find(([other, sent]) => sent.publisher === publisher && isBetween(other))
       if (skipped !== undefined) throw fail(`${name} before ${skipped[0]}`)
       latest.set(publisher, at)
-      if (number === undefined || !this.#isLogged) continue
+      if (number === undefined) continue
       const previous = numbers.get(key) ?? Number(number) - 1
       if (Number(number) !== previous + 1) throw fail(`${key} ${number} after ${previous}`)
       numbers.set(key, Number(number))

@@ -26,26 +26,15 @@ export class Timers implements Scenario {
     const { random, world } = host
     const counter = random.pick(this.#counters)
     const [{ key: tag, seen }, id, isDoomed] = [counter, host.unique(), random.chance(0.1)]
-    const attempt = (what: string, call: Promise<number>) => host.attempt(what, this.#unlessUnknown(call))
-    const set = await attempt('setTimer', db.call('setTimer', tag, id, random.below(MAX_DELAY_MS), isDoomed))
+    const set = await host.attempt('setTimer', db.call('setTimer', tag, id, random.below(MAX_DELAY_MS), isDoomed))
     if (set === null) return
     if (set instanceof CommandError) return counter.failed(set.outcome === 'unknown')
     counter.incremented(set, seen)
-    if (!isDoomed && random.chance(0.2)) await attempt('cancelTimer', db.call('cancelTimer', tag, id))
-    const lost = await attempt('lostTimers', db.call('lostTimers', tag))
+    if (!isDoomed && random.chance(0.2)) await host.attempt('cancelTimer', db.call('cancelTimer', tag, id))
+    const lost = await host.attempt('lostTimers', db.call('lostTimers', tag))
     if (typeof lost !== 'number') return
     if (lost !== 0) throw new Violation('Atomicity', `the counts of the timers of ${tag} are off by ${lost}`)
     world.counters.add('views of timers')
-  }
-
-  /** Before an upgrade, the format of the cluster has no transactions. */
-  async #unlessUnknown(call: Promise<number>): Promise<number | null> {
-    try {
-      return await call
-    } catch (error) {
-      if (this.#world.options.upgrades !== undefined && /unknown command/.test((error as Error).message)) return null
-      throw error
-    }
   }
 
   async checkJson(inspector: Inspector): Promise<void> {

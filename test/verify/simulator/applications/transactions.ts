@@ -1,6 +1,5 @@
 import { createHash } from 'node:crypto'
 import { CommandError } from '../../../../src/core/base/errors.ts'
-import { formatOf } from '../../../../src/store/base/format.ts'
 import { Violation } from '../checks/violation.ts'
 import { Counter } from './counter.ts'
 import type { LibraryClient } from './library-client.ts'
@@ -58,7 +57,7 @@ export class Transactions implements Scenario {
     if (choice < 0.35) await this.#addEvent(client)
     else if (choice < 0.45) await incrementWatched(client, this.#watched, [this.#watched.key, `${APP}other`], [])
     else if (choice < 0.64) await this.#incrementGuarded(client)
-    else if (choice < 0.65 && isExact(client)) await client.call('EVAL', REWRITE, 1, LONG_KEY, random.pick([150, 1000]))
+    else if (choice < 0.65) await client.call('EVAL', REWRITE, 1, LONG_KEY, random.pick([150, 1000]))
     else if (choice < 0.87) await transfer(client)
     else {
       const reply = await client.transaction(this.#reads)
@@ -124,13 +123,8 @@ export class Transactions implements Scenario {
   async #incrementGuarded(client: RedisClient): Promise<void> {
     const at = client.host.random.below(GUARDS.length)
     const [counter, guard] = [this.#guarded[at] as Counter, `${APP}guard${at}`]
-    await incrementWatched(client, counter, isExact(client) ? [guard] : [guard, counter.key], GUARDS[at]?.(guard) ?? [])
+    await incrementWatched(client, counter, [guard], GUARDS[at]?.(guard) ?? [])
   }
-}
-
-/** In an earlier format, `EXEC` may miss a write that keeps the value. */
-function isExact({ host }: RedisClient): boolean {
-  return formatOf(host.world.initialMembers.clusterVersion.format).remembersWrites
 }
 
 /** @param writes further commands of the transaction */

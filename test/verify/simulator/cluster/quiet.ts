@@ -17,6 +17,7 @@ export interface QuietOverrides extends Partial<ChangeOptions> {
   readonly upgradeAfterMs?: number
   /** See `UpgradeOptions`. */
   readonly never?: number
+  readonly fromFormat?: number
   /** The rate of background checkpoints. A low rate simulates a large state. */
   readonly bytesPerMs?: number
   readonly shares?: Options['shares']
@@ -29,7 +30,7 @@ export interface QuietOverrides extends Partial<ChangeOptions> {
  */
 export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Options {
   const { requestTimeoutMs = 2000, sessionTtlMs = SESSION_TTL_MS, bytesPerMs = 250 } = quiet
-  const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, shares, longFactor = 4, ...changes } = quiet
+  const { upgradeAfterMs = UPGRADE_AFTER_MS, never = -1, fromFormat, shares, longFactor = 4, ...changes } = quiet
   const ids = Array.from({ length: replicas }, (_, id) => id)
   return {
     seed: 1,
@@ -59,7 +60,7 @@ export function quietOptions(replicas: number, quiet: QuietOverrides = {}): Opti
       opens: false,
     },
     keys: { pools: [1, 1, 1], hot: 0, reads: 0.4, transactions: 0, rotateMs: 1e9 },
-    upgrades: { everyMs: Number.POSITIVE_INFINITY, afterMs: upgradeAfterMs, never },
+    upgrades: { everyMs: Number.POSITIVE_INFINITY, afterMs: upgradeAfterMs, never, fromFormat },
     changes: { backlogLimitBytes: 0, rounds: 0, readMs: 0, readingMs: 0, ...changes },
     network: {
       distanceMs: 0.3,

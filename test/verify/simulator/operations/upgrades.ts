@@ -1,4 +1,4 @@
-import { type ClusterVersion, OWN_CLUSTER_VERSION, supports } from '../../../../src/core/protocol/cluster-version.ts'
+import { type ClusterVersion, FORMAT_VERSION, serves, supports } from '../../../../src/core/protocol/cluster-version.ts'
 import type { Membership } from '../../../../src/core/protocol/membership.ts'
 import { Violation } from '../checks/violation.ts'
 import type { SimulatedReplica } from '../cluster/simulated-replica.ts'
@@ -20,8 +20,11 @@ export interface UpgradeOptions {
   readonly interrupts?: boolean
   /** This replica lets the upgrade be finalized only at the operator's request. */
   readonly never?: number
-  /** The format in which the cluster starts; by default the latest one. */
-  readonly fromFormat?: number
+  /**
+   * The format of the earlier binary, in which the cluster starts; by default that of the previous release. With an
+   * older one, the two binaries do not connect, and the later one serves only after it has raised the format.
+   */
+  readonly fromFormat?: number | undefined
 }
 
 /** The cluster versions of the two binaries. Records, footprints and hashes differ between them (list-machine.ts). */
@@ -32,8 +35,8 @@ export interface Binaries {
 }
 
 export function binariesOf({ upgrades }: Options): Binaries {
-  const earlier = { ...OWN_CLUSTER_VERSION, format: upgrades?.fromFormat ?? OWN_CLUSTER_VERSION.format }
-  return { earlier, later: { format: earlier.format + 1, machine: 1 } }
+  const format = upgrades === undefined ? FORMAT_VERSION : (upgrades.fromFormat ?? FORMAT_VERSION - 1)
+  return { earlier: { format, machine: 0 }, later: { format: FORMAT_VERSION, machine: 1 } }
 }
 
 /** The timeout of the final upgrade. It is long because a bootstrap, a catch-up or a join comes first. */
@@ -41,6 +44,9 @@ const UPGRADE_MS = 60_000
 
 /** How long a member receives nothing before it is rolled back. */
 const UNHEARD_MS = 20
+
+/** How long the operator waits for a member before forcing the upgrade from an old format. */
+const LOST_MS = 5000
 
 /** Counts the requests to finalize the upgrade. */
 const ASKED = 'upgrades requested'
@@ -80,7 +86,25 @@ export class Upgrades {
    * requested upgrade may still be in progress.
    */
   bringBack(): void {
-    if (this.#world.counters.get(ASKED) > 0) this.#upgradeAll()
+    if (this.#world.counters.get(ASKED) > 0 || this.#skips) this.#upgradeAll()
+    if (this.#skips) this.#forceLater()
+  }
+
+  get #skips(): boolean {
+    return !serves(this.#later, this.#earlier)
+  }
+
+  /** A cluster that has lost a member does not leave an old format by itself. */
+  #forceLater(): void {
+    const { counters, time } = this.#world
+    time.after(LOST_MS, () => {
+      const asked = this.#world.members.find(({ runner }) => runner?.notReady?.kind === 'old format')
+      if (asked?.runner?.upgrade.lacking.length) {
+        counters.add(FORCED)
+        void asked.change({ kind: 'upgrade' }, true)
+      }
+      if (!this.#world.members.some(({ ready }) => ready)) this.#forceLater()
+    })
   }
 
   #upgradeAll(): void {
@@ -117,7 +141,8 @@ export class Upgrades {
       own.filter((one) => one.binary === binary),
     ) as [SimulatedReplica[], SimulatedReplica[]]
     const asked = later.filter(({ ready }) => ready)
-    if (earlier.length > 0 && this.#random.chance(0.7)) this.#restart(this.#random.pick(earlier), this.#later)
+    if (earlier.length > 0 && this.#skips) for (const replica of earlier) this.#restart(replica, this.#later)
+    else if (earlier.length > 0 && this.#random.chance(0.7)) this.#restart(this.#random.pick(earlier), this.#later)
     else if (asked.length > 0 && this.#random.chance(0.8)) void this.#finalize(this.#random.pick(asked))
     else if (later.length > 0 && (restartsOften || this.#random.chance(0.1))) {
       this.#restart(this.#random.pick(later), this.#earlier)
@@ -168,6 +193,7 @@ export class Upgrades {
   /** Checks that no member of the epoch before the upgrade can roll back; after a forced upgrade f of them can. */
   #onUpgraded(before: Membership): void {
     const { counters, replicas } = this.#world
+    if (!serves(this.#later, before.clusterVersion)) counters.add('upgrades from a format that is not served')
     const free = replicas.filter(
       (one) => one.isIn(before) && one.kept.every(({ requiredVersion: level }) => supports(this.#earlier, level)),
     )

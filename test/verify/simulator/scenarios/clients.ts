@@ -26,6 +26,7 @@ export const LONG_STRINGS: Scenario = {
   reaches: [
     'refused: too_large',
     'errors of an older format',
+    'upgrades from a format that is not served',
     'writes of long keys',
     'writes beyond 1 MiB',
     'writes of strings rolled back',

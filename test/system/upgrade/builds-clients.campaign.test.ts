@@ -1,14 +1,15 @@
-/** The client of the previous release and that of the working tree share a lock, on the replicas of either. */
+/** The clients of the previous release and of the working tree, on the replicas of either. */
 import { setTimeout as pause } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import type * as Library from '../../../src/client/index.ts'
+import { Cli } from '../../support/cli.ts'
 import { requiring } from '../../support/requirements.ts'
 import { LiveCluster, until } from '../live/cluster.ts'
-import { buildOf, WORKING_TREE } from './builds.ts'
+import { type Build, buildOf, WORKING_TREE } from './builds.ts'
 import { SUPPORTED_RELEASES } from './commits.ts'
 
-const test = suite('locks between clients of two releases')
+const test = suite('clients of two releases')
 
 /** Every sequence of three clients occurs: 0 is one of the previous release. */
 const QUEUE = [...'0001011100111101'].map(Number)
@@ -19,7 +20,7 @@ const LEAVERS = [[], [1, 5, 10, 15], [3, 8, 12]]
 const OPTIONS = { ttlMs: 600_000 }
 
 for (const [at, name] of ['the previous release', 'the working tree'].entries()) {
-  requiring(test, 'git')(`they exclude each other, in order, on ${name}`, async () => {
+  requiring(test, 'git')(`their locks exclude each other, in order, on ${name}`, async () => {
     const builds = [buildOf(SUPPORTED_RELEASES[0]?.commit as string), WORKING_TREE]
     const libraries = await Promise.all(builds.map((build) => build.load<typeof Library>('client/index.js')))
     await LiveCluster.use({ program: () => builds[at]?.program ?? null }, async (cluster) => {
@@ -64,6 +65,26 @@ for (const [at, name] of ['the previous release', 'the working tree'].entries())
       } finally {
         await Promise.all(dbs.map((db) => db.close()))
       }
+    })
+  })
+
+  requiring(test, 'git')(`the other release's client and CLI read, write and watch on ${name}`, async () => {
+    const builds = [buildOf(SUPPORTED_RELEASES[0]?.commit as string), WORKING_TREE]
+    const [server, other] = (at === 0 ? builds : builds.toReversed()) as [Build, Build]
+    const { connect } = await other.load<typeof Library>('client/index.js')
+    await LiveCluster.use({ program: () => server.program }, async (cluster) => {
+      await using db = await connect(cluster.urls())
+      const watch = db.watch('key', { maxAgeMs: 500 })
+      const change = watch[Symbol.asyncIterator]().next()
+      await until('the watch knows its age', async () => watch.ageMs < Number.POSITIVE_INFINITY)
+      await db.put('key', 'value')
+      assert.is(((await change).value as Library.Change).key, 'key')
+      watch.close()
+      await db.settle(500)
+      assert.is(await db.get('key', { maxAgeMs: 500 }), 'value')
+      await db.list('list').push('a', 'b')
+      const { stdout } = await new Cli(['get', 'list', '--url', cluster.url(1)], {}, other.program).exited()
+      assert.match(stdout, /a\n.*b\n/)
     })
   })
 }
