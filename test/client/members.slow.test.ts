@@ -205,6 +205,20 @@ test('the client fails over from a replica that disconnects right after its welc
   server.close()
 })
 
+test('the client refuses a replica of release 0.7.0, and says what to do', async () => {
+  const server = new WebSocketServer({ host: '127.0.0.1', port: 0, perMessageDeflate: false })
+  await once(server, 'listening')
+  const welcome = { version: 9, id: 0, clusterId: 'c1', clientUrls: [], epoch: 0, leaving: false }
+  server.on('connection', (socket) => {
+    socket.send(frame([encodeChallenge({ nonce: new Uint8Array(NONCE_BYTES), needsSecret: false })]))
+    socket.once('message', () => socket.send(frame([encodeWelcome(welcome)])))
+  })
+  const opened = Connection.open(`ws://127.0.0.1:${(server.address() as AddressInfo).port}`)
+  const outcome = await opened.then((connection) => connection.close(), String)
+  server.close()
+  assert.match(`${outcome}`, 'client protocol version 9: upgrade it')
+})
+
 test('the client disconnects from a replica whose identity changes', async () => {
   for (const wrong of [{ id: 1 }, { clusterId: 'c2' }]) {
     const server = new WebSocketServer({ host: '127.0.0.1', port: 0, perMessageDeflate: false })

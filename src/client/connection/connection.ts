@@ -9,7 +9,6 @@ import {
   ResponseOutcome,
   type Welcome,
 } from '../../consensus/codec/client.ts'
-import { BOUNDED_CLIENT_VERSION } from '../../consensus/codec/limits.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { encodeGroup } from '../../consensus/execution/groups.ts'
 import { unpoolBacklog } from '../../consensus/transport/backlog.ts'
@@ -221,18 +220,12 @@ export class Connection {
   send(group: Uint8Array, respond: (response: ConnectionResponse) => void, asked: RequestOptions = {}): void {
     if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'the connection is closed')
     const id = this.#nextId()
-    // An older replica would reject the bound. Without it, the read is linearizable.
-    const request = encodeRequest(id, group, asked.maxAgeMs && !this.hasBounds ? { ...asked, maxAgeMs: 0 } : asked)
+    const request = encodeRequest(id, group, asked)
     if (this.#parts.length === 0) queueMicrotask(() => this.#flush())
     this.#parts.push(request)
     this.#pending.set(id, { bytes: group.length, respond })
     this.#outstandingBytes += group.length
     this.#stopTicks ??= this.#runtime.every(TICK_MS, () => this.#tick())
-  }
-
-  /** Whether the replica knows `maxAgeMs`, and tells watches its age. */
-  get hasBounds(): boolean {
-    return (this.#welcome?.version ?? 0) >= BOUNDED_CLIENT_VERSION
   }
 
   closeWhenIdle(): void {

@@ -1,5 +1,5 @@
 import { type Challenge, encodeHello, type Welcome } from '../../consensus/codec/client.ts'
-import { CLIENT_VERSION, NONCE_BYTES, OLDEST_CLIENT_VERSION } from '../../consensus/codec/limits.ts'
+import { CLIENT_VERSION, NONCE_BYTES, OLDEST_REPLICA_VERSION } from '../../consensus/codec/limits.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import {
   areEqual,
@@ -70,7 +70,7 @@ export class ClientHandshake {
 
   /** Throws an `EpaxosError`: `malformed` if the replica is too old, `unauthorized` if its proof is invalid. */
   check({ version, proof }: Welcome): void {
-    if (version < OLDEST_CLIENT_VERSION) {
+    if (version < OLDEST_REPLICA_VERSION) {
       throw new EpaxosError(ErrorCode.malformed, `the replica uses client protocol version ${version}: upgrade it`)
     }
     if (this.#credentials.user === undefined) return

@@ -417,8 +417,8 @@ export class Pipeline {
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      // A bound of 0 is not sent, nor any to release 0.7.0, so a write would run. A stale read refuses it first.
-      const isCheck = group.mayWrite && !(group.mode.maxAgeMs && connection.hasBounds)
+      // A bound of 0 is not sent, so a write would run. A stale read refuses it first.
+      const isCheck = group.mayWrite && !group.mode.maxAgeMs
       const asked = isCheck ? STALE : { ...group.mode, tokens: true, ordered: group.session !== null }
       connection.send(group.bytes, (response) => this.#onResponse(group, connection, response, isCheck), asked)
     }

@@ -143,7 +143,7 @@ function asked(
 ): Promise<Uint8Array | Exclude<ConnectionResponse, { outcome: 'done' }>> {
   return new Promise((resolve, reject) => {
     const respond = (response: ConnectionResponse) => {
-      if (response.outcome === 'done' && age !== undefined && connection.hasBounds) age.replicaMs = response.ageMs
+      if (response.outcome === 'done' && age !== undefined) age.replicaMs = response.ageMs
       try {
         resolve(response.outcome === 'done' ? onlyResult(response.results).slice() : response)
       } catch (error) {

@@ -343,8 +343,7 @@ export class Dialler {
 
   /**
    * Pings once in each interval. On a link that carries frames, the ping waits for the next one, and shares its packet.
-   * The bulk connection gets a sign of life in every second interval. Below the format of differences it gets one in
-   * each, because the listener of an older release may close it after 4 s.
+   * The bulk connection gets a sign of life in every second interval.
    */
   #keepAliveLater(link: OutgoingLink, isBulkDue = false): void {
     const keepAlive = () => {
@@ -352,7 +351,7 @@ export class Dialler {
       else this.#ping(link)
       link.hasSent = false
       if (link.ended) return
-      if (isBulkDue || link.differences === null) link.bulk?.keepAlive()
+      if (isBulkDue) link.bulk?.keepAlive()
       this.#keepAliveLater(link, !isBulkDue)
     }
     link.cancelTimer = this.#options.schedule(PING_INTERVAL_MS, keepAlive, 'housekeeping')

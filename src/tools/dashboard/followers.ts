@@ -16,7 +16,7 @@ export interface ShownFollower {
 /** Lists the followers that any of these members reports: each as its source sees it, if that is among them. */
 export function followersIn(members: readonly Pick<ReplicaStatus, 'id' | 'followers'>[]): ShownFollower[] {
   const reports = members.flatMap(({ id, followers = [] }) =>
-    followers.map(({ name, ageMs, isStreaming, lastSeenMs = 0 }) => {
+    followers.map(({ name, ageMs, isStreaming, lastSeenMs }) => {
       const missing = lastSeenMs < MISSING_MS ? null : `last seen ${Math.round(lastSeenMs / 1000)} s ago`
       return { name, ageMs, lastSeenMs, missing, source: isStreaming && missing === null ? id : null }
     }),

@@ -19,7 +19,6 @@ import {
 import { HANDSHAKE_TIMEOUT_MS, PING_INTERVAL_MS } from '../../../src/consensus/transport/links.ts'
 import { MAX_BACKPRESSURE_BYTES } from '../../../src/consensus/transport/transport.ts'
 import { WebSocketTransport, type WebSocketTransportOptions } from '../../../src/consensus/transport/websocket.ts'
-import { members } from '../../support/clusters/members.ts'
 import { assertRetainsNoPools } from '../../support/pools.ts'
 import { freePorts, peersAt } from '../../support/ports.ts'
 import { serverSuite } from '../../support/servers.ts'
@@ -507,33 +506,26 @@ test('a link whose frames have ceased is still pinged, and its bulk connection s
   )
 })
 
-for (const [format, expected] of [
-  [17, 2],
-  [18, 1],
-] as const) {
-  test(`in format ${format}, an idle bulk connection shows life in ${expected} of two intervals`, async () => {
-    const time = new SimulatedTime()
-    const clusterVersion = { format, machine: 0 }
-    const identity = identityOf(0, 2, { members: { ...members(2), clusterVersion } })
-    const claim = claimOf(1, 2, { clusterVersion })
-    await withDialling(
-      async ({ impostor, seen, transport }) => {
-        const one = impostor(responding((link, nonces) => link.send(welcomeText(claim, 0, nonces, secret))))
-        await linked(time, seen)
-        await bulkWelcomed(time)
-        const bulk = one.bulk[0] as WebSocket
-        let pongs = 0
-        bulk.on('pong', () => pongs++)
-        await time.pass(2 * PING_INTERVAL_MS + 1)
-        // This frame arrives after all pongs.
-        transport.sendBulk(1, new Uint8Array(4))
-        await once(bulk, 'message')
-        assert.is(pongs, expected)
-      },
-      { identity, schedule: time.schedule },
-    )
-  })
-}
+test('an idle bulk connection shows life in one of two intervals', async () => {
+  const time = new SimulatedTime()
+  const claim = claimOf(1, 2)
+  await withDialling(
+    async ({ impostor, seen, transport }) => {
+      const one = impostor(responding((link, nonces) => link.send(welcomeText(claim, 0, nonces, secret))))
+      await linked(time, seen)
+      await bulkWelcomed(time)
+      const bulk = one.bulk[0] as WebSocket
+      let pongs = 0
+      bulk.on('pong', () => pongs++)
+      await time.pass(2 * PING_INTERVAL_MS + 1)
+      // This frame arrives after all pongs.
+      transport.sendBulk(1, new Uint8Array(4))
+      await once(bulk, 'message')
+      assert.is(pongs, 1)
+    },
+    { schedule: time.schedule },
+  )
+})
 
 test('a peer with a backlog to read is given time while it pings, and no longer', async () => {
   const time = new SimulatedTime()

@@ -67,14 +67,14 @@ test('warnings raise no alarm, but a read-only cluster does', () => {
 })
 
 test('a follower is missing only if no member has heard from it', () => {
-  const seenAt = (...times: (number | undefined)[]) => {
+  const seenAt = (...times: number[]) => {
     const statuses = times.map((lastSeenMs, id) => {
-      const follower = { name: 'f', ageMs: 5, isStreaming: id === 0, ...(lastSeenMs && { lastSeenMs }) }
+      const follower = { name: 'f', ageMs: 5, isStreaming: id === 0, lastSeenMs }
       return status(id, { followers: [follower] })
     })
     return new HealthMeter().take(vitals(1, statuses)).verdict.tone
   }
-  assert.equal([seenAt(9000, 9000, 9000), seenAt(9000, 900, 9000), seenAt(9000, undefined)], ['fair', 'good', 'good'])
+  assert.equal([seenAt(9000, 9000, 9000), seenAt(9000, 900, 9000)], ['fair', 'good'])
 })
 
 test('a replica of another version may omit the warnings', () => {
