@@ -200,9 +200,9 @@ export interface ResolvedOptions
   readonly machine: StateMachine
   /** The journal that the options name; null if they name none. */
   readonly journal: JournalKind | null
-  /** Null for the default. */
+  /** Null if the option is absent. The default also counts batches, so no number of bytes can stand for it. */
   readonly checkpointIntervalBytes: number | null
-  /** Null for the default. */
+  /** Null if the option is absent. The default depends on the size of the disk, which is not known yet. */
   readonly memoryLimitBytes: number | null
   readonly defaultMemoryLimitBytes: number
   /** Which cluster a follower follows, and how; null for a member or a learner. */

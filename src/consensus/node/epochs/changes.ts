@@ -25,8 +25,9 @@ const GIVE_WAY_MS = 500
 export type PlannedChange = Exclude<ChangeRequest, { kind: 'upgrade' }> | Extract<MembershipChange, { kind: 'upgrade' }>
 
 /**
- * Returns a copy of a request from plain JavaScript, with only the properties of its kind. Throws an `EpaxosError` with
- * code `bad_change` if one has the wrong type: `force: 'false'` would otherwise force the change.
+ * Returns a copy of a change request with only the properties of its kind. Its caller may not have checked the types.
+ * Throws an `EpaxosError` with code `bad_change` if one has the wrong type: `force: 'false'` would otherwise force the
+ * change.
  */
 export function checkedChange(request: ChangeRequest, force: boolean | undefined): ChangeRequest {
   if (force !== undefined) typed('force', force, 'boolean')

@@ -49,7 +49,9 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly makeEngine: (members: Membership) => Promise<Engine>
 }
 
-/** Derives a start nonce: each epoch and each bootstrap attempt counts as a separate start. */
+/**
+ * Derives the nonce by which peers recognize a start. Each epoch and each bootstrap attempt counts as a separate start.
+ */
 export function nonceOf({ startNonce }: EpochRunnerOptions, of: number | string): Uint8Array {
   const hash = createHash('sha256').update(startNonce).update(`${of}`).digest()
   return Uint8Array.from(hash.subarray(0, START_NONCE_BYTES))

@@ -137,8 +137,9 @@ export class OtherEpochLinks {
   }
 
   /**
-   * The few members that started the later epoch may all be down. The others can start it without them, but may need
-   * this replica for a quorum, so it follows them into their epoch.
+   * Follows peers into an epoch between this replica's and the later one, if no peer of the later one is connected. The
+   * few members that have started it may all be down. The others can start it too, but may need this replica for a
+   * quorum.
    */
   #followOthers({ epoch }: Later, nowMs: number): void {
     const claims = [...this.#peers.values()]

@@ -7,7 +7,9 @@ import { isLearner } from '../../transport/handshake-rules.ts'
 import type { Claim, HandshakeState, MemberIdentity, Refusal, Verdict } from '../../transport/transport.ts'
 import type { PartOptions } from '../base/turn-part.ts'
 
-/** A member. A removed replica and an offline restore keep the records too, but have no transport and no core. */
+/**
+ * What this class needs of its member. A removed replica and an offline restore use it without a transport or a core.
+ */
 interface IncarnationsParts {
   readonly options: Pick<PartOptions, 'startNonce'> & {
     readonly identity: Pick<MemberIdentity, 'id' | 'members' | 'incarnation' | 'origin'>

@@ -4,7 +4,7 @@ import type { Membership } from '../../../core/protocol/membership.ts'
 /** The major version of Node that runs this process. Bun and Deno report the version that they emulate. */
 export const NODE_MAJOR = Number.parseInt(process.versions.node, 10)
 
-/** Older versions lack functions that a replica calls only when a command needs them, so it would fail much later. */
+/** Older versions of Node lack functions that only some commands use, so a replica would fail long after its start. */
 const MIN_NODE_MAJOR = 22
 
 /** Throws an `EpaxosError` with code `configuration` on a version of Node that cannot run a replica. */

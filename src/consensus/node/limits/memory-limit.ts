@@ -369,8 +369,8 @@ export class Reservations implements GrowthGrants {
    *
    * @param freeBytes negative if the reserve is in use
    * @param owedBytes null for a client without credit
-   * @param openBytes what all members have reserved, if each has as much as this one. It counts twice against the
-   * reserve, so that open loans take at most half of it: no member sees those of the others, and all keep lending.
+   * @param openBytes what all members have reserved, if each has as much as this one. No member sees the open loans of
+   * the others, so they count twice against the reserve, and together take at most half of it
    */
   #available(freeBytes: number, parts: number, owedBytes: number | null, isMove: boolean, openBytes = 0): number {
     const ownBytes = Math.max(freeBytes - openBytes, 0) / parts

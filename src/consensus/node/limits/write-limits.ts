@@ -23,7 +23,7 @@ const SMALL_BYTES = 4 << 10
  * A write is refused because:
  * - the disk is nearly full (`member/space.ts`);
  * - the journal fills its share of the smallest disk (`journal-share.ts`);
- * - the backlog is far above its limit, or above its memory (`backlog-limits.ts`);
+ * - the backlog is far above its limit, or above its share of the memory (`backlog-limits.ts`);
  * - the session registry is full (`clients/session-sweeper.ts`).
  *
  * The limits on the size of the state and on the work of a command are not checked here, but when a group executes.
@@ -44,8 +44,8 @@ export class WriteLimits {
    */
   journalCreditBytes = Number.POSITIVE_INFINITY
   /**
-   * While the backlog is far above its limit, or above its memory, groups larger than this many bytes are accepted only
-   * if they are read-only.
+   * While the backlog is far above its limit, or above its share of the memory, groups larger than this many bytes are
+   * accepted only if they are read-only.
    */
   readonly maxWriteBytes = { backlog: Number.POSITIVE_INFINITY, memory: Number.POSITIVE_INFINITY }
   /**

@@ -127,7 +127,10 @@ export class LagWatch implements TurnPart {
     this.#member.options.notices.broadcast(CATCHING_UP)
   }
 
-  /** The instances that a majority of ready members, without this one, has executed; undefined if there is none. */
+  /**
+   * The number of instances that a majority has executed, counting only other ready members; undefined if they are too
+   * few.
+   */
   get #executedByMajority(): number | undefined {
     const { peers, quorums } = this.#member.core
     const ready = peers.others.filter(({ alive, refuses }) => alive && refuses !== Refuses.everything)

@@ -83,8 +83,8 @@ export class LongCommands {
   #quorumMs = 0
   readonly #heard = new Set<number>()
   /**
-   * When the first local work began that no quorum has been heard after, in ms; null if there is none. Local work is
-   * what only this replica does, such as a stale read.
+   * Local work is what only this replica does, such as a stale read. This is when such work began, in ms, if no quorum
+   * has been heard since; otherwise null.
    */
   #unheardSinceMs: number | null = null
   /** Whether a quorum has stayed silent since {@link #unheardSinceMs}, although its heartbeats would have been read. */

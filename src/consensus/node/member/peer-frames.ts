@@ -123,8 +123,8 @@ export class PeerFrames {
 
   /**
    * Adds messages to the frames of this turn. Encodes each message once, however many receivers it has. A peer whose
-   * link is full gets no batches or footprints, and requests them later. Its other messages are still sent, so they
-   * could keep the link full forever: a batch always passes if no other one is queued.
+   * link is full gets no batches or footprints, and requests them later. Its other messages are still sent, and could
+   * keep the link full forever. So a batch always passes if no other one is queued.
    */
   add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void {
     let last: AnyMessage | null = null
