@@ -36,7 +36,7 @@ async function assertPrompt({ sites: [{ process }] }: Sites, action: () => Promi
 
 for (const kind of ['lock', 'elect'] as const) {
   for (const isSorting of [false, true]) {
-    test(`${kind} passes a waiter that gave up at once${isSorting ? ', while another client lists all keys' : ''}`, () =>
+    test(`${kind} passes a waiter that gave up at once${isSorting ? ', during a listing of all keys' : ''}`, () =>
       withLargeStore(async (db, cluster) => {
         const [holder, quitter] = [await db[kind]('job'), new AbortController()]
         const second = db[kind]('job', { signal: quitter.signal }).catch(() => {})

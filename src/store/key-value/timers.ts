@@ -23,7 +23,7 @@ export class StoreTimers implements MachineTimers {
   readonly #checkOf: (cluster: string) => RequestCheck | null
   /**
    * Since when some of the timers have been due, by name. The state does not tell that for timers that are due at once,
-   * and they hide the others from {@link nextMs}. A timer leaves when it changes, so one that starves gets in, and stays.
+   * and they hide the others from {@link nextMs}. A timer leaves only when it changes, so one that starves stays.
    */
   readonly #sample = new Map<string, number>()
   /** The records of the sample, and the iteration that fills it. A restore replaces the records without a report. */

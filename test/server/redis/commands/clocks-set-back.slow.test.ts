@@ -164,7 +164,7 @@ for (const ttl of [
   ['HPEXPIRE', 'h', 1000, 'FIELDS', 1, 'f'],
   ['HGETEX', 'h', 'PX', 1000, 'FIELDS', 1, 'f'],
 ]) {
-  test(`${ttl[0]} is refused until a purge that the correction has interrupted is over, and then lasts as it says`, () =>
+  test(`${ttl[0]} is refused until an interrupted purge is over, and then lasts as it says`, () =>
     withCluster(async (cluster) => {
       const redis = cluster.sites[0].redis()
       const resume = await setBackDuringPurge(cluster)

@@ -9,7 +9,6 @@ import { excessError, NO_HALT } from '../../../execution/results.ts'
 import { addFootprint, addTime, callApply, isInUserCode } from '../../../execution/user-code.ts'
 import { ANY_REQUESTER, type GroupResponse, type Respond, refusalBy } from '../../base/requests.ts'
 import type { MemberParts, TurnPart } from '../../base/turn-part.ts'
-import type { Expiries } from '../time/expiries.ts'
 import { AppliedReads, awaitRoom, GONE, isOneGroup, MAX_OPEN_READS, type ReadGroup, ReadQueue } from './read-groups.ts'
 import type { ReadsParts, ToLog } from './reads.ts'
 
@@ -19,7 +18,11 @@ type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'm
 
 /** A member, or a follower. */
 export interface StaleReadsParts extends Pick<ReadsParts, 'options' | 'arm'>, Pick<MemberParts, 'notReady'> {
-  readonly expiries: ReadsParts['expiries'] & Pick<Expiries, 'latestMs' | 'dueIn'>
+  /** See `Expiries`. */
+  readonly expiries: ReadsParts['expiries'] & {
+    latestMs(): number
+    dueIn(group: Uint8Array, timeMs: number): ReadonlySet<number> | null
+  }
 }
 
 /**
