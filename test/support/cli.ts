@@ -24,6 +24,8 @@ export interface CliOptions {
   readonly cwd?: string
   /** Runs it in a process group of its own, like a command in a shell: see {@link Cli.signalGroup}. */
   readonly group?: boolean
+  /** Opens a channel for messages to a Node program. Its output then goes to that of the test. */
+  readonly ipc?: boolean
 }
 
 export interface CliResult {
@@ -58,14 +60,14 @@ export class Cli {
   /** Starts `epaxos` with the arguments, or another program if one is given. */
   constructor(
     args: readonly string[],
-    { env = {}, cwd, group = false }: CliOptions = {},
+    { env = {}, cwd, group = false, ipc = false }: CliOptions = {},
     program: readonly string[] = [],
   ) {
     const line = program.length > 0 ? [...program, ...args] : [process.execPath, PROGRAM, ...args]
     if (line.includes(PROGRAM) && !existsSync(PROGRAM)) throw new Error('dist/ is missing: npm run build')
     const [file, ...rest] = line
     this.process = spawn(file as string, rest, {
-      stdio: ['ignore', 'pipe', 'pipe'],
+      stdio: ipc ? ['ignore', 'inherit', 'inherit', 'ipc'] : ['ignore', 'pipe', 'pipe'],
       env: { ...plainEnvironment(), ...env },
       detached: group,
       ...(cwd === undefined ? {} : { cwd }),

@@ -1,12 +1,14 @@
 /** The two systems under test, on the machines of network.ts. Both serve Sentinel queries on port 6400. */
+
 import { execFile, execFileSync } from 'node:child_process'
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import http from 'node:http'
 import https from 'node:https'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { redisBinary } from '../../server/redis/real-redis.ts'
-import { Cli, PROGRAM } from '../../support/cli.ts'
+import { type Cli, PROGRAM } from '../../support/cli.ts'
+import { ProcessCluster } from '../../support/clusters/process-cluster.ts'
 import { until } from '../live/cluster.ts'
 import { HOSTS, on } from './network.ts'
 import { ROOT } from './recipes.ts'
@@ -34,7 +36,7 @@ export interface Shard {
   readonly flags: readonly string[]
 }
 
-export abstract class Cluster {
+export abstract class Cluster extends ProcessCluster {
   /** Every process that was started, with its machine. */
   readonly processes: { readonly host: string; readonly cli: Cli }[] = []
   readonly restarts: Restart[] = []
@@ -42,12 +44,11 @@ export abstract class Cluster {
   readonly ca: string
   readonly shard: Shard | undefined
   readonly hosts: readonly string[]
-  protected readonly folder: string
 
   constructor(folder: string, ca = '', shard?: Shard) {
+    super(folder)
     this.shard = shard
     this.hosts = shard?.hosts ?? HOSTS
-    this.folder = folder
     this.ca = ca
   }
 
@@ -80,8 +81,8 @@ export abstract class Cluster {
     return [host, Number(port)]
   }
 
-  protected spawn(host: string, line: readonly string[], env = {}): void {
-    this.processes.push({ host, cli: new Cli(line, { env }, on(host)) })
+  protected spawnOn(host: string, line: readonly string[], env = {}): void {
+    this.processes.push({ host, cli: this.spawn(line, { env }, on(host)) })
   }
 
   protected async restart(host: string): Promise<void> {
@@ -107,11 +108,11 @@ export class EpaxosCluster extends Cluster {
   start(host: string): void {
     const peers = this.hosts.map((peer) => `${peer}:7100`)
     const flags = `--id ${peers.indexOf(`${host}:7100`)} --peers ${peers} --client ${host}:7000 --redis ${host}:6400`
-    const path = join(this.folder, host)
+    const path = this.path(host)
     const line = [process.execPath, PROGRAM, 'replica', ...flags.split(' '), '--data', path]
     if (this.ca === '') line.push('--no-tls')
     else line.push('--tls-ca', this.ca, '--tls-cert', `${path}.crt`, '--tls-key', `${path}.key`)
-    this.spawn(host, [...line, ...(this.shard?.flags ?? [])], { EPAXOS_SECRET: PASSWORD })
+    this.spawnOn(host, [...line, ...(this.shard?.flags ?? [])], { EPAXOS_SECRET: PASSWORD })
   }
 
   /**
@@ -124,20 +125,15 @@ export class EpaxosCluster extends Cluster {
       .replace('bind 127.0.0.1:6400', `bind 127.0.0.1:${this.#proxyPort}`)
       .replace('bind 127.0.0.1:7000', `bind 127.0.0.1:${this.shard?.httpPort ?? 7000}`)
     const secure = plain.replace(/, add: (.*)\n(.*)/g, '\n$2 $1').replaceAll('/etc/epaxos/ca.crt', this.ca)
-    const file = join(this.folder, `haproxy-${this.#proxyPort}.cfg`)
+    const file = this.path(`haproxy-${this.#proxyPort}.cfg`)
     writeFileSync(file, this.ca === '' ? plain : secure)
-    this.processes.push({ host: 'haproxy', cli: new Cli(['-db', '-f', file], {}, ['haproxy']) })
+    this.processes.push({ host: 'haproxy', cli: this.spawn(['-db', '-f', file], {}, ['haproxy']) })
   }
 
   /** Resolves when HAProxy sends new connections to the first machine. */
   failedBack(): Promise<void> {
     const activeId = () => this.ask('127.0.0.1', this.#proxyPort, 'sentinel myid')
     return until('HAProxy fails back', async () => /^0+$/.test(`${await activeId()}`))
-  }
-
-  /** Deletes the data of a replica that is down. */
-  erase(host: string): void {
-    rmSync(join(this.folder, host), { recursive: true })
   }
 
   /** Resolves with whether a replica is ready; with null if it does not respond. */
@@ -173,7 +169,7 @@ export class EpaxosCluster extends Cluster {
 /** A primary on the first machine and two replicas, with a Sentinel beside each. */
 export class RedisCluster extends Cluster {
   start(host: string): void {
-    const folder = join(this.folder, host)
+    const folder = this.path(host)
     const [server, sentinel] = [join(folder, 'redis.conf'), join(folder, 'sentinel.conf')]
     // Redis records its role in these files, so they are written only once.
     if (mkdirSync(folder, { recursive: true }) !== undefined) {
@@ -188,8 +184,8 @@ export class RedisCluster extends Cluster {
       ]
       writeFileSync(sentinel, `${common}\nport 6400\n${settings.map((line) => `sentinel ${line}\n`).join('')}`)
     }
-    this.spawn(host, [redisBinary() as string, server])
-    this.spawn(host, [redisBinary() as string, sentinel, '--sentinel'])
+    this.spawnOn(host, [redisBinary() as string, server])
+    this.spawnOn(host, [redisBinary() as string, sentinel, '--sentinel'])
   }
 
   ready(): Promise<void> {

@@ -1,10 +1,9 @@
-import { type ChildProcess, spawn } from 'node:child_process'
+import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtemp, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { ReplicaOptions } from '../../../src/consensus/node/options.ts'
 import { TestCa } from '../../support/clusters/certificates.ts'
+import { ProcessCluster } from '../../support/clusters/process-cluster.ts'
 import { freePorts } from '../../support/ports.ts'
 import { programLine } from '../../support/program.ts'
 import { TcpProxy } from '../../support/tcp-proxy.ts'
@@ -39,22 +38,27 @@ const V8_FLAGS = [
 
 /**
  * By default, glibc keeps freed memory in an arena for each thread, and learns to keep large blocks too. The gate's
- * startup snapshot has other flags.
+ * startup snapshot and its cache of compiled code have other flags.
  */
-const ENVIRONMENT = { MALLOC_ARENA_MAX: '1', MALLOC_MMAP_THRESHOLD_: '131072', NODE_OPTIONS: '' }
+const ENVIRONMENT = {
+  MALLOC_ARENA_MAX: '1',
+  MALLOC_MMAP_THRESHOLD_: '131072',
+  NODE_OPTIONS: '',
+  NODE_COMPILE_CACHE: '',
+}
 
 /** The process of `subject.ts`, and the ways to reach it. Replica 1 has the LMDB journal, and the others have files. */
 export class Cluster extends Ports {
   /** By replica: the proxy through which the others reach it. Empty without the option. */
   readonly proxies: readonly TcpProxy[]
   readonly #process: ChildProcess
-  readonly #folder: string
+  readonly #processes: ProcessCluster
   readonly #calls = new Map<number, (response: { result?: unknown; error?: string }) => void>()
   #nextCall = 0
 
   /** Resolves when all replicas are ready. */
   static async open(options: ClusterOptions): Promise<Cluster> {
-    const folder = await mkdtemp(join(tmpdir(), 'epaxos-leaks-'))
+    const processes = new ProcessCluster()
     const ports = { peer: await freePorts(3), client: await freePorts(3), redis: await freePorts(3) }
     const tls = options.tls ? await (await TestCa.make()).sign(['127.0.0.1']) : null
     const proxies = options.proxies ? await Promise.all(ports.peer.map((port) => TcpProxy.open(port))) : []
@@ -66,7 +70,7 @@ export class Cluster extends Ports {
           id,
           peers: IDS.map((to) => `127.0.0.1:${proxies[to]?.port ?? ports.peer[to]}`),
           listen: `127.0.0.1:${ports.peer[id]}`,
-          data: join(folder, `${id}`),
+          data: processes.path(id),
           journal: id === 1 ? 'lmdb' : 'file',
           secret: SECRET,
           requestTimeoutMs: HANG_MS,
@@ -77,28 +81,27 @@ export class Cluster extends Ports {
         },
       } as const
     })
-    const setup: Setup = { folder, replicas }
+    const setup: Setup = { folder: processes.folder, replicas }
     // The first stack trace would load the source map into the heap.
     const program = await programLine(join(import.meta.dirname, 'subject.ts'))
     const line = [...V8_FLAGS, ...program.filter((word) => word !== '--enable-source-maps'), JSON.stringify(setup)]
-    const env = { ...process.env, ...ENVIRONMENT }
-    const child = spawn(process.execPath, line, { env, stdio: ['ignore', 'inherit', 'inherit', 'ipc'] })
+    const child = processes.spawn(line, { env: ENVIRONMENT, ipc: true }, [process.execPath]).process
     await Promise.race([once(child, 'message'), once(child, 'exit')])
-    const cluster = new Cluster(child, folder, ports, tls?.ca ?? null, proxies)
+    const cluster = new Cluster(child, processes, ports, tls?.ca ?? null, proxies)
     await cluster.call('ready')
     return cluster
   }
 
   private constructor(
     child: ChildProcess,
-    folder: string,
+    processes: ProcessCluster,
     ports: PortNumbers,
     ca: string | null,
     proxies: readonly TcpProxy[],
   ) {
     super(ports, ca)
     this.#process = child
-    this.#folder = folder
+    this.#processes = processes
     this.proxies = proxies
     child.on('message', (response: { id: number }) => this.#calls.get(response.id)?.(response as object))
     child.on('exit', () => {
@@ -120,8 +123,7 @@ export class Cluster extends Ports {
   }
 
   async close(): Promise<void> {
-    if (this.#process.kill('SIGKILL')) await once(this.#process, 'exit')
+    await this.#processes.close()
     await Promise.all(this.proxies.map((proxy) => proxy.close()))
-    await rm(this.#folder, { recursive: true, force: true })
   }
 }

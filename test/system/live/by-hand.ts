@@ -1,10 +1,7 @@
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
-import { Cli } from '../../support/cli.ts'
-import { freePorts } from '../../support/ports.ts'
+import type { Cli } from '../../support/cli.ts'
+import { freeAddresses, ProcessCluster } from '../../support/clusters/process-cluster.ts'
 import { until } from './cluster.ts'
 
 export interface StartOptions {
@@ -74,73 +71,48 @@ export class HandStarted {
 /**
  * Replicas of one cluster that a test starts one by one, as operators do, and directories that it copies and empties.
  */
-export class ByHand {
-  readonly #folder = mkdtempSync(join(tmpdir(), 'epaxos-hand-'))
-  readonly #ports: readonly number[]
-  readonly #replicas: number
-  readonly #started: HandStarted[] = []
+export class ByHand extends ProcessCluster {
+  readonly #peers: readonly string[]
+  readonly #clients: readonly string[]
 
-  private constructor(replicas: number, ports: readonly number[]) {
-    this.#replicas = replicas
-    this.#ports = ports
+  private constructor(peers: readonly string[], clients: readonly string[]) {
+    super()
+    this.#peers = peers
+    this.#clients = clients
   }
 
   /** Runs `body`, then kills all replicas and removes the directories. */
   static async use(replicas: number, body: (cluster: ByHand) => Promise<void>): Promise<void> {
-    const cluster = new ByHand(replicas, await freePorts(2 * replicas))
-    try {
-      await body(cluster)
-    } finally {
-      await Promise.all(cluster.#started.map(({ cli }) => (cli.ended ? null : endNow(cli))))
-      rmSync(cluster.#folder, { recursive: true, force: true })
-    }
+    const addresses = await freeAddresses(2 * replicas)
+    const cluster = new ByHand(addresses.slice(0, replicas), addresses.slice(replicas))
+    await cluster.run(() => body(cluster))
   }
 
   async start(
     id: number,
     { directory = `${id}`, elsewhere = false, flags = [] }: StartOptions = {},
   ): Promise<HandStarted> {
-    const [peerPort, clientPort] = elsewhere ? await freePorts(2) : [this.#ports[id], this.#ports[this.#replicas + id]]
-    const peers = this.#ports.slice(0, this.#replicas).map((port, i) => `127.0.0.1:${i === id ? peerPort : port}`)
-    const client = `127.0.0.1:${clientPort}`
-    const line = ['replica', '--id', `${id}`, '--peers', peers.join(), '--client', client, '--log-level', 'info']
-    const cli = new Cli([...line, '--data', this.path(directory), ...flags])
-    const started = new HandStarted(cli, `http://${client}`)
-    this.#started.push(started)
-    return started
+    const [peer = '', client = ''] = elsewhere ? await freeAddresses(2) : [this.#peers[id], this.#clients[id]]
+    const peers = this.#peers.with(id, peer).join()
+    const line = ['replica', '--id', `${id}`, '--peers', peers, '--client', client, '--log-level', 'info']
+    return new HandStarted(this.spawn([...line, '--data', this.path(directory), ...flags]), `http://${client}`)
   }
 
   /** Starts a replica that waits to be added, and returns the address to add. */
   async join(): Promise<{ readonly replica: HandStarted; readonly address: string }> {
-    const [address, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
+    const [address, client] = (await freeAddresses(2)) as [string, string]
     const line = ['replica', '--join', address, '--client', client, '--data', this.path('learner')]
-    const replica = new HandStarted(new Cli(line), `http://${client}`)
-    this.#started.push(replica)
-    return { replica, address }
+    return { replica: new HandStarted(this.spawn(line), `http://${client}`), address }
   }
 
   /** Starts all, and waits until they are ready. */
   async startAll(): Promise<HandStarted[]> {
-    const all = await Promise.all(Array.from({ length: this.#replicas }, (_, id) => this.start(id)))
+    const all = await Promise.all(this.#peers.map((_, id) => this.start(id)))
     await Promise.all(all.map((one) => one.ready()))
     return all
-  }
-
-  path(directory: string): string {
-    return join(this.#folder, directory)
-  }
-
-  empty(directory: string): void {
-    rmSync(this.path(directory), { recursive: true })
   }
 
   copy(from: string, to: string): void {
     execFileSync('cp', ['-a', from, this.path(to)])
   }
-}
-
-async function endNow(cli: Cli): Promise<void> {
-  cli.process.kill('SIGKILL')
-  cli.process.kill('SIGCONT')
-  await cli.exited()
 }

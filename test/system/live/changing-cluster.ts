@@ -1,9 +1,6 @@
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import type { Members } from '../../../src/consensus/node/base/requests.ts'
-import { Cli, PROGRAM } from '../../support/cli.ts'
-import { freePorts } from '../../support/ports.ts'
+import { type Cli, PROGRAM } from '../../support/cli.ts'
+import { freeAddresses, ProcessCluster, stopProcess } from '../../support/clusters/process-cluster.ts'
 
 /** One replica: its data directory and its command line, which stays the same. */
 export class Site {
@@ -11,13 +8,14 @@ export class Site {
   readonly address: string
   readonly data: string
   readonly #client: string
-  readonly #line: readonly string[]
+  readonly #spawn: (program: readonly string[]) => Cli
   #cli: Cli | null = null
   /** The output of an earlier process that a signal had ended before it was stopped. */
   #crash: string | null = null
 
-  constructor(line: readonly string[], address: string, client: string, data: string) {
-    this.#line = line
+  /** @param spawn starts a program with the arguments of this replica */
+  constructor(spawn: (program: readonly string[]) => Cli, address: string, client: string, data: string) {
+    this.#spawn = spawn
     this.address = address
     this.data = data
     this.#client = client
@@ -45,7 +43,7 @@ export class Site {
 
   /** @param before a prefix for the command line, such as a tracer */
   start(before: readonly string[] = []): void {
-    this.#cli = new Cli(this.#line, {}, [...before, process.execPath, PROGRAM])
+    this.#cli = this.#spawn([...before, process.execPath, PROGRAM])
   }
 
   signal(signal: NodeJS.Signals): void {
@@ -57,11 +55,7 @@ export class Site {
     const cli = this.#cli
     if (cli?.process.signalCode) this.#crash = this.crash
     this.#cli = null
-    if (cli === null || cli.ended) return
-    cli.process.kill(signal)
-    // A stopped process does not end before it continues.
-    cli.process.kill('SIGCONT')
-    await cli.exited()
+    await stopProcess(cli, signal)
   }
 
   /** Resolves with the exit code of the process, when it has ended by itself; it counts as no crash. */
@@ -73,31 +67,22 @@ export class Site {
 }
 
 /** A cluster of real processes that starts with one member and whose membership changes. */
-export class ChangingCluster {
-  readonly #folder = mkdtempSync(join(tmpdir(), 'epaxos-live-'))
+export class ChangingCluster extends ProcessCluster {
   readonly #sites: Site[] = []
 
   /** Stops the replicas in order afterwards, however `body` ended; keeps the data directories if it threw. */
   static async use(body: (cluster: ChangingCluster) => Promise<void>): Promise<void> {
     const cluster = new ChangingCluster()
-    let failed = true
-    try {
-      await body(cluster)
-      failed = false
-    } finally {
-      await Promise.all(cluster.#sites.map((site) => site.stop('SIGTERM')))
-      if (failed) console.log(`the data directories are in ${cluster.#folder}`)
-      else rmSync(cluster.#folder, { recursive: true, force: true })
-    }
+    await cluster.run(() => body(cluster), { signal: 'SIGTERM', keepOnFailure: true })
   }
 
   /** Starts a new replica. The first one bootstraps the cluster; each later one waits to be added. */
   async open(): Promise<Site> {
-    const [peer, client] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string]
+    const [peer, client] = (await freeAddresses(2)) as [string, string]
     const place = this.#sites.length === 0 ? ['--id', '0', '--peers', peer] : ['--join', peer]
-    const data = join(this.#folder, `${this.#sites.length}`)
+    const data = this.path(this.#sites.length)
     const line = ['replica', ...place, '--client', client, '--data', data, '--log-level', 'info']
-    const site = new Site(line, peer, client, data)
+    const site = new Site((program) => this.spawn(line, {}, program), peer, client, data)
     this.#sites.push(site)
     site.start()
     return site

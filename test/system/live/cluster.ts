@@ -1,11 +1,8 @@
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { MISCOUNT } from '../../../src/consensus/flow/miscounts.ts'
 import type { Status } from '../../../src/consensus/node/base/requests.ts'
 import type { ServerKind } from '../../../src/consensus/transport/server.ts'
-import { Cli, PROGRAM } from '../../support/cli.ts'
+import { type Cli, PROGRAM } from '../../support/cli.ts'
+import { ProcessCluster, stopProcess } from '../../support/clusters/process-cluster.ts'
 import { freePorts } from '../../support/ports.ts'
 import { HANG_MS } from '../../support/until.ts'
 
@@ -35,8 +32,7 @@ export interface LiveOptions {
 }
 
 /** A cluster of real processes, each started by its own command line, so that any can be killed and started again. */
-export class LiveCluster {
-  readonly folder = mkdtempSync(join(tmpdir(), 'epaxos-live-'))
+export class LiveCluster extends ProcessCluster {
   readonly #options: LiveOptions
   readonly #running: (Cli | null)[]
   /** Per replica: its `--peers`. */
@@ -50,6 +46,7 @@ export class LiveCluster {
     clients: readonly number[],
     redisPorts: readonly number[],
   ) {
+    super()
     this.#options = options
     this.#peers = peers.map((ports) => ports.map((port) => `127.0.0.1:${port}`))
     this.#clients = clients.map((port) => `127.0.0.1:${port}`)
@@ -69,18 +66,13 @@ export class LiveCluster {
       ports.slice(2 * replicas + followers),
     ]
     const cluster = new LiveCluster(options, peers, clients, redisPorts)
-    let failed = true
-    try {
+    const test = async () => {
       await options.prepare?.(cluster.folder)
       for (const id of cluster.#all) cluster.start(id)
       if (options.unready !== true) await cluster.allReady()
       await body(cluster)
-      failed = false
-    } finally {
-      await Promise.all(cluster.#all.map((id) => cluster.stop(id, 'SIGTERM')))
-      if (failed && keepOnFailure) console.log(`the data directories are in ${cluster.folder}`)
-      else rmSync(cluster.folder, { recursive: true, force: true })
     }
+    await cluster.run(test, { signal: 'SIGTERM', keepOnFailure })
   }
 
   get ids(): number[] {
@@ -125,13 +117,13 @@ export class LiveCluster {
     const line = [
       ...['replica', ...role, '--client', this.#clients[id] as string],
       ...['--redis', `127.0.0.1:${this.redisPort(id)}`],
-      ...['--data', join(this.folder, `${id}`), '--engine', engines?.[id] ?? 'wasm', '--log-level', 'warn'],
+      ...['--data', this.path(id), '--engine', engines?.[id] ?? 'wasm', '--log-level', 'warn'],
       ...(servers?.[id] === undefined ? [] : ['--server', servers[id]]),
       ...flags,
     ]
     const runs = this.#options.program?.(id) ?? [nodes?.[id] ?? process.execPath, PROGRAM]
     const program = [...(before?.(this.folder, id) ?? []), ...runs]
-    this.#running[id] = new Cli(line, {}, program)
+    this.#running[id] = this.spawn(line, {}, program)
   }
 
   /** The output of replicas that ended by themselves. */
@@ -162,12 +154,7 @@ export class LiveCluster {
   async stop(id: number, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const cli = this.#running[id]
     this.#running[id] = null
-    if (!cli || cli.ended) return
-    cli.process.kill(signal)
-    // A stopped process does not end before it continues.
-    if (process.platform !== 'win32') cli.process.kill('SIGCONT')
-    await cli.exited()
-    if (cli.stderr.includes(MISCOUNT)) throw new Error(`replica ${id} has miscounted:\n${cli.stderr}`)
+    await stopProcess(cli, signal)
   }
 
   status(id: number): Promise<Status> {

@@ -76,7 +76,7 @@ test('an older copy of a disk that is put back is refused: it serves nothing, ex
     await two.cli.kill('SIGTERM')
     await write(zero, 'k')
     await Promise.all([zero.cli.kill(), back.cli.kill()])
-    cluster.empty('1')
+    cluster.erase('1')
     cluster.copy(cluster.path('backup'), '1')
 
     const second = await cluster.start(2)

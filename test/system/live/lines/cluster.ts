@@ -1,12 +1,14 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { EngineKind } from '../../../../src/consensus/node/base/requests.ts'
-import { freePorts } from '../../../support/ports.ts'
+import { freeAddresses, ProcessCluster, stopProcess } from '../../../support/clusters/process-cluster.ts'
+import { programLine } from '../../../support/program.ts'
 import { until } from '../cluster.ts'
 import type { Transcript } from './judge.ts'
 import type { Proposal, Report } from './messages.ts'
 import { LineProcess } from './process.ts'
+
+const PROGRAM = [process.execPath, ...(await programLine(join(import.meta.dirname, 'replica.ts')))]
 
 const REPLICAS = [0, 1, 2]
 
@@ -14,8 +16,7 @@ const REPLICAS = [0, 1, 2]
 export type Engines = readonly [EngineKind, EngineKind, EngineKind]
 
 /** Three replicas, each a process that writes down the lines that it executes. */
-export class LineCluster {
-  readonly #folder = mkdtempSync(join(tmpdir(), 'epaxos-lines-'))
+export class LineCluster extends ProcessCluster {
   readonly #peers: readonly string[]
   readonly #engines: Engines
   /** Null for a killed process. */
@@ -25,7 +26,7 @@ export class LineCluster {
 
   /** Resolves when all accept proposals. */
   static async open(engines: Engines = ['wasm', 'wasm', 'wasm']): Promise<LineCluster> {
-    const cluster = new LineCluster(await freePorts(REPLICAS.length), engines)
+    const cluster = new LineCluster(await freeAddresses(REPLICAS.length), engines)
     try {
       await Promise.all(REPLICAS.map((id) => cluster.start(id)))
       return cluster
@@ -37,23 +38,21 @@ export class LineCluster {
 
   static async use(body: (cluster: LineCluster) => Promise<void>, engines?: Engines): Promise<void> {
     const cluster = await LineCluster.open(engines)
-    try {
-      await body(cluster)
-    } finally {
-      await cluster.close()
-    }
+    await body(cluster).finally(() => cluster.close())
   }
 
-  private constructor(ports: readonly number[], engines: Engines) {
+  private constructor(peers: readonly string[], engines: Engines) {
+    super()
     this.#engines = engines
-    this.#peers = ports.map((port) => `127.0.0.1:${port}`)
+    this.#peers = peers
   }
 
   /** Resolves when the replica accepts proposals: it has executed everything that was acknowledged before. */
   async start(id: number): Promise<void> {
-    const where = ['--data', join(this.#folder, `${id}`), '--transcript', this.#transcript(id)]
+    const where = ['--data', this.path(id), '--transcript', this.#transcript(id)]
     const how = ['--engine', this.#engines[id] as EngineKind]
-    const replica = new LineProcess(['--id', `${id}`, '--peers', this.#peers.join(','), ...where, ...how])
+    const line = ['--id', `${id}`, '--peers', this.#peers.join(','), ...where, ...how]
+    const replica = new LineProcess(this.spawn(line, { ipc: true }, PROGRAM))
     this.#processes[id] = replica
     await replica.ready
   }
@@ -62,7 +61,7 @@ export class LineCluster {
   async kill(id: number): Promise<void> {
     const replica = this.#processes[id]
     this.#processes[id] = null
-    await replica?.kill()
+    await stopProcess(replica?.cli)
   }
 
   /**
@@ -71,7 +70,7 @@ export class LineCluster {
    */
   async propose(id: number, proposal: Proposal): Promise<number | null> {
     const replica = this.#processes[id]
-    if (this.#closed || replica?.ended) throw new Error(`replica ${id} has ended`)
+    if (this.#closed || replica?.cli.ended) throw new Error(`replica ${id} has ended`)
     const number = (await replica?.propose(proposal)) ?? null
     if (number !== null) this.#acknowledged++
     return number
@@ -99,10 +98,9 @@ export class LineCluster {
     }))
   }
 
-  async close(): Promise<void> {
+  override close(): Promise<void> {
     this.#closed = true
-    await Promise.all(this.#running.map((replica) => replica.kill()))
-    rmSync(this.#folder, { recursive: true, force: true })
+    return super.close()
   }
 
   get #running(): LineProcess[] {
@@ -110,6 +108,6 @@ export class LineCluster {
   }
 
   #transcript(id: number): string {
-    return join(this.#folder, `transcript-${id}`)
+    return this.path(`transcript-${id}`)
   }
 }

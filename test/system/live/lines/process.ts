@@ -1,35 +1,27 @@
-import { type ChildProcess, spawn } from 'node:child_process'
-import { fileURLToPath } from 'node:url'
-import { programLine } from '../../../support/program.ts'
+import type { Cli } from '../../../support/cli.ts'
 import type { LineRequest, LineResponse, Proposal, Report } from './messages.ts'
-
-const PROGRAM = await programLine(fileURLToPath(new URL('replica.ts', import.meta.url)))
 
 type Unnumbered<T> = T extends unknown ? Omit<T, 'id'> : never
 
-/** The process of a replica, which can be killed. */
+/** The requests to the process of a replica. */
 export class LineProcess {
   /** Resolves when it accepts proposals; rejects if it ends first. */
   readonly ready: Promise<void>
-  ended = false
-  readonly #child: ChildProcess
+  readonly cli: Cli
   /** The pending requests, by number; a null response means that the process has exited. */
   readonly #open = new Map<number, (response: LineResponse | null) => void>()
   #asked = 0
 
-  constructor(args: readonly string[]) {
-    this.#child = spawn(process.execPath, [...PROGRAM, ...args], {
-      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-    })
+  constructor(cli: Cli) {
+    this.cli = cli
     this.ready = new Promise((resolve, reject) => {
-      this.#child.on('message', (response: LineResponse) => {
+      this.cli.process.on('message', (response: LineResponse) => {
         if (response.type === 'ready') resolve()
         else this.#settle(response.id, response)
       })
       // A message to a killed process fails for a short time; its end is reported elsewhere.
-      this.#child.on('error', reject)
-      this.#child.once('exit', (code, signal) => {
-        this.ended = true
+      this.cli.process.on('error', reject)
+      this.cli.process.once('exit', (code, signal) => {
         for (const id of this.#open.keys()) this.#settle(id, null)
         reject(new Error(`a replica ended (${signal ?? `exit code ${code}`})`))
       })
@@ -49,20 +41,12 @@ export class LineProcess {
     return response
   }
 
-  /** kill -9; resolves when the process is gone. */
-  async kill(): Promise<void> {
-    if (this.ended) return
-    const gone = new Promise<void>((resolve) => this.#child.once('exit', () => resolve()))
-    this.#child.kill('SIGKILL')
-    await gone
-  }
-
   #ask(request: Unnumbered<LineRequest>): Promise<LineResponse | null> {
     return new Promise((resolve) => {
-      if (!this.#child.connected) return resolve(null)
+      if (!this.cli.process.connected) return resolve(null)
       const id = ++this.#asked
       this.#open.set(id, resolve)
-      this.#child.send({ id, ...request }, () => {})
+      this.cli.process.send({ id, ...request }, () => {})
     })
   }
 

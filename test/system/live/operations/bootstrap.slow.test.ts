@@ -23,7 +23,7 @@ test('two of three that lose a disk before bootstrap completes serve nothing, an
     for (const one of first) await one.notReady(/^bootstrap: waiting for replica \d \(127\.0\.0\.1:\d+\), replica 2 /)
     await assertNothingIsServed(...first)
     await Promise.all(first.map(({ cli }) => cli.kill()))
-    cluster.empty('0')
+    cluster.erase('0')
 
     const [empty, third] = [await cluster.start(0), await cluster.start(2)]
     await pause(WRONG_MS)
@@ -42,7 +42,7 @@ test('two of three that lose a disk before bootstrap completes serve nothing, an
 
     // Nothing was ever acknowledged, so all replicas can start over.
     await Promise.all([empty, second, third].map(({ cli }) => cli.kill()))
-    for (const directory of ['0', '1', '2']) cluster.empty(directory)
+    for (const directory of ['0', '1', '2']) cluster.erase(directory)
     const all = await cluster.startAll()
     for (let i = 0; i < WRITES; i++) assert.is(await (all[i % 3] as HandStarted).put(`k${i}`, 'v'), 204)
     const ids = new Set(await Promise.all(all.map(async (one) => (await one.status()).clusterId)))

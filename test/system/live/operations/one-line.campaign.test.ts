@@ -25,7 +25,7 @@ test('a replica that loses its volume, twice, is back after the one command that
     let last = all[2] as HandStarted
     for (const id of [2, 3]) {
       await last.cli.kill()
-      cluster.empty('2')
+      cluster.erase('2')
       last = await cluster.start(2)
       const command = await named(last, id)
       assert.is(await last.get('k'), 503)
@@ -55,7 +55,7 @@ test('a sole initial member that lost its volume and restarts does not serve in 
     assert.is((await runCli(['members', 'add', address, '--url', initialMember.url])).code, 0)
     await learner.ready()
     await initialMember.cli.kill()
-    cluster.empty('0')
+    cluster.erase('0')
     const back = await cluster.start(0)
     await back.notReady(/replace 0 .* needs 2 of the 2 members, and 1 is up: .*`epaxos restore --from-survivor`/)
     assert.is(await back.get('k'), 503)
