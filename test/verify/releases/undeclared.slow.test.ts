@@ -4,7 +4,14 @@ import { testCluster } from '../../../src/testing/index.ts'
 import { rejects } from '../../support/throws.ts'
 import { ARGUMENT, charge, checkpoint, EDITS, FIRST, PLAIN, PRICE, release, spent } from './credits.ts'
 
+/**
+ * A replica journals checksums of the changes that calls have made. A release that replays those calls with other
+ * effects computes other checksums, and must refuse to start.
+ */
 const test = suite('a command that changes without a version')
+
+/** What the first release charges for each order. */
+const PRICES = { plain: FIRST(PLAIN), large: FIRST(PRICE.order) }
 
 const first = release(FIRST)
 const MISMATCH = ['replay_mismatch', /release of the application and the Node version that last ran/] as const
@@ -25,15 +32,17 @@ for (const { name, pricing, order } of EDITS) {
 test('a rollback is refused once a new argument has been used', async () => {
   const cluster = await testCluster({ machine: first })
   await charge(cluster, 0, PLAIN)
+  // The second release makes these orders free. The first one would charge for them in its replay.
   await cluster.deploy(release(ARGUMENT.pricing))
   for (let i = 0; i < 20; i++) await charge(cluster, 0, ARGUMENT.order)
   await rejects(cluster.deploy(first), MISMATCH)
   await cluster.deploy(release(ARGUMENT.pricing), [0])
-  assert.equal(await spent(cluster), [9, 9, 9])
+  assert.equal(await spent(cluster), Array(3).fill(PRICES.plain))
   await cluster.close()
 })
 
-// A coordinator that has waited for its commit record writes nothing afterwards, so its last call has no sum.
+// Of three replicas, the coordinator of the call (0) need not refuse. It has waited for its commit record and writes
+// nothing afterwards, so its journal has no checksum of that call.
 for (const [replicas, refusing] of [
   [1, [0]],
   [3, [1, 2]],
@@ -73,7 +82,7 @@ test('calls in a checkpoint are not replayed, and keep their effects', async () 
   await charge(cluster, 0, PRICE.order)
   for (const id of [0, 1, 2]) await checkpoint(cluster, id)
   await cluster.deploy(release(PRICE.pricing))
-  assert.equal(await spent(cluster), [19, 19, 19])
+  assert.equal(await spent(cluster), Array(3).fill(PRICES.large))
   await cluster.close()
 })
 
@@ -82,11 +91,11 @@ test('a release that has never become ready does not prevent the rollback', asyn
   await charge(cluster, 0, PRICE.order)
   await charge(cluster, 0, PLAIN)
   for (const id of [0, 1, 2]) await cluster.crash(id)
-  // The crash came before the sums of these calls, so the wrong release starts.
+  // The crash came before the checksums of these calls were journaled, so the wrong release starts.
   await cluster.deploy(release(PRICE.pricing), [0])
   await cluster.advance(500)
   await cluster.deploy(first)
-  assert.equal(await spent(cluster), [28, 28, 28])
+  assert.equal(await spent(cluster), Array(3).fill(PRICES.large + PRICES.plain))
   await cluster.close()
 })
 
