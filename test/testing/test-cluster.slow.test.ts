@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
+import { SILENT } from '../../src/consensus/node/base/logger.ts'
 import { connect, jsonMachine, KeyValueStore, type StateMachine } from '../../src/index.ts'
 import { Random } from '../../src/testing/base/random.ts'
 import { testCluster } from '../../src/testing/index.ts'
@@ -72,6 +73,16 @@ test('a crash ends the calls and clients of a replica, and a restart catches up'
   assert.is.not(cluster.replica(0), old)
   assert.is(cluster.replica(0).notReady, null)
   assert.is(await cluster.replica(0).get('a'), '3')
+  await cluster.close()
+})
+
+test('a replay of the journal does not use the real file system, and so logs no warning', async () => {
+  const warnings: string[] = []
+  const warn = (_: object, message: string) => void warnings.push(message)
+  const cluster = await testCluster({ machine: store, replicas: 1, logger: { ...SILENT, warn } })
+  await cluster.replica(0).put('a', '1')
+  await cluster.restart(0)
+  assert.equal(warnings, [])
   await cluster.close()
 })
 
