@@ -23,7 +23,7 @@ import { referenceEngine, wasmEngine } from './engine-makers.ts'
 import { memberAddress } from './members.ts'
 
 /** The memory and the volume that the Helm chart gives a replica. Its shares of memory and disk follow from them. */
-export const MEMORY_BYTES = 2 ** 30
+const MEMORY_BYTES = 2 ** 30
 const VOLUME_BYTES = 10 * 2 ** 30
 
 /** A volume that never fills up. */
@@ -33,6 +33,8 @@ export const EMPTY_VOLUME: Disk['space'] = {
   nearlyFullBytes: NEARLY_FULL_BYTES,
   fullBytes: FULL_BYTES,
 }
+
+type RunnerOptions = EpochRunnerOptions<StateMachine>
 
 /** The options of `Replica.open` that a test may set, and the surroundings that replace the operating system. */
 export interface TestRunnerOptions
@@ -46,8 +48,8 @@ export interface TestRunnerOptions
   readonly disk?: Pick<Disk, 'journal'> & Partial<Disk>
   /** By default the replica is alone on a network with real time. */
   readonly network?: MemoryNetwork
-  /** Replaces what `assemble.ts` has derived. It is for settings that no option of a user can reach. */
-  readonly overrides?: Partial<EpochRunnerOptions<StateMachine>>
+  /** Replaces what `assemble.ts` has derived, for settings that no option of a user can reach. Undefined removes it. */
+  readonly overrides?: { readonly [Name in keyof RunnerOptions]?: RunnerOptions[Name] | undefined }
 }
 
 /**
@@ -91,7 +93,7 @@ export function testRunner({
     epochStart: null,
     platform: { clock, random, randomBytes, transport, loadEngine: async (count: number) => make(count) },
   }
-  return new EpochRunner({ ...runnerOptions(parts, onFailure), ...overrides })
+  return new EpochRunner(Object.assign(runnerOptions(parts, onFailure), overrides))
 }
 
 function completeDisk(given: Pick<Disk, 'journal'> & Partial<Disk>, options: ResolvedOptions, self: LocalNode): Disk {

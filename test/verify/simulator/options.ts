@@ -147,7 +147,7 @@ export interface Options {
   readonly applications?: ApplicationOptions
   /** The small limits of the replicas, by id modulo its length. If absent, all have the defaults. */
   readonly limits?: readonly ReplicaLimits[]
-  /** The tiny shares of memory of the replicas, by id modulo its length. If absent, memory is not limited. */
+  /** The tiny shares of memory of the replicas, by id modulo its length. If absent, all have the defaults. */
   readonly shares?: readonly Shares[]
   /** Set by `acrossRegions`, so that a series can select such runs. */
   readonly isAcrossRegions?: true

@@ -152,26 +152,30 @@ export class ReplicaRun {
     let hasFailed = false
     this.runner = testRunner({
       machine: this.releases.machine,
+      disk: {
+        journal: sabotage.journal?.(opened, this.process) ?? opened,
+        checkpoints: this.#watch.checkpoints(store),
+        ...(this.space !== null && { space: this.space }),
+      },
+      transport: () => this.#watch.transport(this.#transport),
+      clock: this.process,
+      random: stream(options.seed, `jitter ${id} ${number}`).next,
+      onFailure: (error) => {
+        hasFailed = true
+        handlers.stopped(error)
+      },
+      // The simulator has its own data directories, and draws settings beyond the ranges of a user's options.
       overrides: {
-        ownShares: { peerBytes: 0, sessionBytes: 0, journalMib: 0 },
-        clientBudgetBytes: 1 << 30,
-        defaultMemoryLimitBytes: 2 ** 33,
-
         identity,
         epochStart: newest?.start ?? null,
         startNonce: this.startNonce,
         engine: members === null ? world.makeEngine(1) : this.#watch.prepare(members).engine,
         makeEngine: async (next) => this.#watch.prepare(next).engine,
-        machine: this.releases.machine,
         needs: this.#needs,
-        journal: sabotage.journal?.(opened, this.process) ?? opened,
-        checkpoints: this.#watch.checkpoints(store),
-        ...(demanding !== null && { openInitialState: initialStateOf(world) }),
+        openInitialState: demanding === null ? undefined : initialStateOf(world),
         checkpointLimits: world.checkpointLimits,
-        ...(this.space !== null && { space: this.space }),
-        transport: this.#watch.transport(this.#transport),
-        clock: this.process,
-        random: stream(options.seed, `jitter ${id} ${number}`).next,
+        space: this.space ?? undefined,
+        bootstrapGuard: newcomer ?? undefined,
         logger: {
           ...SILENT,
           info: (_, message) => this.#watch.logged(message),
@@ -191,17 +195,12 @@ export class ReplicaRun {
         congestedBytes: options.network.congestedBytes,
         largeBytes: options.network.largeBytes,
         ...limitsOf(world, id),
-        ...sharesOf(world, id, directory.space),
+        ...sharesOf(world, id),
         ...budgetOf(world),
         sessionLimits: options.sessions,
         sessionTtlMs: options.sessionTtlMs,
         ...(options.changes !== undefined && { backlogLimitBytes: options.changes.backlogLimitBytes }),
         ...(options.upgrades !== undefined && { upgradeAfterMs: options.upgrades.afterMs }),
-        ...(newcomer !== null && { bootstrapGuard: newcomer }),
-        failed: (error) => {
-          hasFailed = true
-          handlers.stopped(error)
-        },
       },
     })
     liftWhenHealed(world, this.runner.shared.maxAllowances)

@@ -2,11 +2,9 @@ import { COMMAND_LIMITS, type CommandLimits } from '../../../../src/consensus/ex
 import type { MemoryBudget } from '../../../../src/consensus/flow/memory-budget.ts'
 import { MaxAllowances } from '../../../../src/consensus/node/base/max-allowances.ts'
 import type { EpochRunnerOptions } from '../../../../src/consensus/node/epochs/epoch-runner-options.ts'
-import { DISK_SHARES } from '../../../../src/consensus/system/disk-shares.ts'
 import type { Shares } from '../../../../src/core/protocol/messages.ts'
 import type { Random } from '../../../support/random.ts'
 import type { SimulatedProcess } from '../cluster/process.ts'
-import type { DiskSpace } from '../cluster/simulated-space.ts'
 import type { World } from '../cluster/world.ts'
 import { type Options, stream } from '../options.ts'
 import { withBetterNetwork } from '../variants.ts'
@@ -60,17 +58,9 @@ export function withShares(options: Options): Options {
   return { ...options, shares: Array.from({ length: random.pick([1, 3]) }, draw) }
 }
 
-/** The options of the `EpochRunner` for the shares of a replica. */
-export function sharesOf({ options: { shares } }: World, id: number, space: DiskSpace): Partial<EpochRunnerOptions> {
-  if (shares !== undefined) return { ownShares: shares[id % shares.length] as Shares, backlogLimitBytes: 0 }
-  const ownShares = {
-    peerBytes: 0,
-    sessionBytes: 0,
-    get journalMib() {
-      return Number.isFinite(space.totalBytes) ? Math.ceil((DISK_SHARES.journal * space.totalBytes) / 2 ** 20) : 0
-    },
-  }
-  return { ownShares }
+/** The options of the `EpochRunner` for the tiny shares of a replica, if the run has them. */
+export function sharesOf({ options: { shares } }: World, id: number): Partial<EpochRunnerOptions> {
+  return shares === undefined ? {} : { ownShares: shares[id % shares.length] as Shares, backlogLimitBytes: 0 }
 }
 
 /** Draws limits near what the commands of the run need. Scripts and collections need far more than single keys. */
