@@ -1,4 +1,3 @@
-import { SILENT } from '../../src/consensus/node/base/logger.ts'
 import type { Respond } from '../../src/consensus/node/base/requests.ts'
 import type { EpochRunner } from '../../src/consensus/node/epochs/epoch-runner.ts'
 import { KeyValueMachine } from '../../src/store/key-value/machine.ts'
@@ -6,8 +5,6 @@ import { MemoryCheckpoints } from '../../src/testing/memory/memory-checkpoints.t
 import { MemoryDisk } from '../../src/testing/memory/memory-disk.ts'
 import { MemoryNetwork, MemoryTransport } from '../../src/testing/memory/memory-links.ts'
 import { VirtualTime } from '../../src/testing/memory/virtual-time.ts'
-import { wasmEngine } from '../../test/support/clusters/engine-makers.ts'
-import { memberAddress, members } from '../../test/support/clusters/members.ts'
 import { testRunner } from '../../test/support/clusters/test-runner.ts'
 import { freshSeed, Random } from '../../test/support/random.ts'
 import { SimulatedProcess } from '../../test/verify/simulator/cluster/process.ts'
@@ -57,7 +54,6 @@ class VirtualReplica {
   #transport!: MemoryTransport
   readonly #cluster: VirtualCluster
   readonly #id: number
-  #starts = 0
 
   constructor(cluster: VirtualCluster, id: number) {
     const { time } = cluster
@@ -70,37 +66,16 @@ class VirtualReplica {
   start(): void {
     const { time, network, random } = this.#cluster
     this.process = new SimulatedProcess(time, { rate: 1, turnMs: TURN_MS })
-    const identity = {
-      cluster: 'bench',
-      members: members(REPLICAS),
-      id: this.#id,
-      address: memberAddress(this.#id),
-      clientUrl: '',
-      incarnation: new Uint8Array(16).fill(this.#id + 1),
-    }
-    this.#transport = new MemoryTransport(network, { identity })
     this.machine = new KeyValueMachine(undefined, null, random.next)
     this.member = testRunner({
-      overrides: {
-        ownShares: { peerBytes: 0, sessionBytes: 0, journalMib: 0 },
-        clientBudgetBytes: 1 << 30,
-        defaultMemoryLimitBytes: 2 ** 33,
-
-        identity,
-        startNonce: new Uint8Array(16).fill(++this.#starts),
-        clock: this.process,
-        logger: SILENT,
-        engine: wasmEngine.make(REPLICAS),
-        machine: this.machine,
-        random: random.next,
-        journal: this.disk.open(),
-        checkpoints: this.checkpoints.open(),
-        transport: this.#transport,
-        requestTimeoutMs: 10_000,
-        failed: (error) => {
-          throw error
-        },
-      },
+      id: this.#id,
+      replicas: REPLICAS,
+      machine: this.machine,
+      disk: { journal: this.disk.open(), checkpoints: this.checkpoints.open() },
+      transport: ({ identity }) => (this.#transport = new MemoryTransport(network, { identity })),
+      clock: this.process,
+      random: random.next,
+      requestTimeoutMs: 10_000,
     })
     this.member.start().catch((error) => {
       throw error

@@ -57,9 +57,14 @@ async function writeAlone({ members, processes, wait }: PausableCluster, how: Re
   await wait(500)
 }
 
+/** Which frames are lost changes the bytes by a tenth, so a case with loss adds up three runs. */
 async function measure(format: number, how: Return): Promise<Figures> {
   const figures = { ms: 0, bytes: 0, maxFlightBytes: 0, suspicions: 0 }
-  const random = new Random(1)
+  for (const seed of how.loss === undefined ? [1] : [1, 2, 3]) await addRun(figures, format, how, new Random(seed))
+  return figures
+}
+
+async function addRun(figures: Figures, format: number, how: Return, random: Random): Promise<void> {
   const sent: { from: number; atMs: number; bytes: number }[] = []
   let returned: PausableCluster | null = null
   const fate = (from: number, to: number, frame: Uint8Array) => {
@@ -106,13 +111,12 @@ async function measure(format: number, how: Return): Promise<Figures> {
       isHalfway = true
       how.halfway?.(cluster)
     }
-    figures.ms = time.now - startMs
+    figures.ms += time.now - startMs
     returned = null
     network.healAll()
   }
   const options = { roundTripMs: ROUND_TRIP_MS, links: { fate, bytesPerMs }, format }
   await withPausableCluster(() => new KeyValueMachine(), 2000, run, options)
-  return figures
 }
 
 const SMALL_THEN_LARGE = (write: number) => (write < 2500 ? 100 : 1900)

@@ -81,8 +81,15 @@ export function checkLargeValues(load: LargeValues): Promise<void> {
     if (stored.some((keys) => typeof keys !== 'number' || keys < required || keys !== stored[0]))
       problems.push(`the sites have ${JSON.stringify(stored)} of ${accepted.length} values`)
     const maxCopies = (from: number, to: number) => accepted.length * copiesPerValue(load, from, to)
-    if (copies.some((row, from) => row.some((count, to) => count > maxCopies(from, to))))
-      problems.push(`${accepted.length} values crossed the links ${JSON.stringify(copies)} times`)
+    // A link whose queue has reached its share of memory gets no more values, and its receiver fetches them elsewhere.
+    // For a load that exceeds the share, this permits any sender, but still only one copy for each receiver.
+    const { shares } = cluster.sites[0].runner.shared
+    const mayOverflow = load.count * valueBytes > shares.linkBytes(members)
+    const received = (to: number) => copies.reduce((sum, row) => sum + (row[to] as number), 0)
+    const hasExtraCopies = mayOverflow
+      ? copies.some((_, to) => received(to) > maxCopies(author, to))
+      : copies.some((row, from) => row.some((count, to) => count > maxCopies(from, to)))
+    if (hasExtraCopies) problems.push(`${accepted.length} values crossed the links ${JSON.stringify(copies)} times`)
     if (problems.length > 0) throw new Violation('Cost', `${problems[0]}: ${JSON.stringify(load)}`)
   }
   return withSites(run, { roundTripMs, requestTimeoutMs: REQUEST_TIMEOUT_MS, links })
