@@ -4,6 +4,7 @@
  */
 export {
   type Abortable,
+  type CallTrace,
   type Client,
   type ConnectOptions,
   connect,

@@ -1,3 +1,4 @@
+import { assertNumber } from '../consensus/base/input.ts'
 import { assertNames } from '../consensus/execution/arguments.ts'
 import { MAX_SESSION_ID_BYTES } from '../consensus/execution/groups.ts'
 import { EpaxosError, ErrorCode } from '../core/base/errors.ts'
@@ -85,5 +86,6 @@ function sessionName(session: boolean | string): PipelineOptions['session'] {
 
 function positive(name: string, value: number): number {
   if (Number.isSafeInteger(value) && value >= 1) return value
+  assertNumber(name, value, ErrorCode.configuration)
   throw new EpaxosError('configuration', `invalid ${name}: must be a positive integer, got ${value}`)
 }

@@ -1,3 +1,4 @@
+import { assertNumber } from '../consensus/base/input.ts'
 import { assertNames, built } from '../consensus/execution/arguments.ts'
 import { CommandError, ErrorCode } from '../core/base/errors.ts'
 import type { TransactionResponse } from '../store/encoding/calls.ts'
@@ -34,6 +35,7 @@ export async function rateLimit(
   const { limit, windowMs } = asked
   for (const [field, value] of Object.entries({ limit, windowMs })) {
     if (Number.isSafeInteger(value) && value >= 1) continue
+    built(() => assertNumber(field, value))
     throw new CommandError(
       ErrorCode.badCommand,
       'refused',

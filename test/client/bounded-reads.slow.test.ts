@@ -131,7 +131,7 @@ test('invalid bounds, and bounds on writes, are refused', async () => {
   await using db = await connect(replica)
   for (const store of [db, replica]) {
     for (const maxAgeMs of [-1, 0.5, Number.NaN, 86_400_001, '600' as never]) {
-      await rejects(store.get('k', { maxAgeMs }), /invalid maxAgeMs: must be an integer/)
+      await rejects(store.get('k', { maxAgeMs }), /invalid maxAgeMs: must be (an integer|a number)/)
       await rejects(store.settle(maxAgeMs), 'bad_command')
     }
     await rejects(store.get('k', { ...BOUND, consistency: 'stale' }), /cannot be combined/)

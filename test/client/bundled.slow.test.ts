@@ -50,6 +50,8 @@ const programs: [title: string, file: string, options: BuildOptions, flags: stri
   ['CommonJS', 'program.cjs', { format: 'cjs' }, []],
   ['a module', 'program.mjs', { format: 'esm', banner: { js: WITH_REQUIRE } }, []],
   ["a module that cannot load ws, with Node's own WebSocket", 'program.mjs', { format: 'esm' }, [OWN_WEBSOCKET]],
+  // Cloudflare Workers have `process.versions.node` too.
+  ['a module for browsers, with the stub of ws', 'program.mjs', { format: 'esm', platform: 'browser' }, []],
 ]
 
 for (const [title, file, options, flags] of programs) {

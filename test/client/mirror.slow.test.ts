@@ -119,6 +119,22 @@ test('an error ends `ready` and `updates`, and is the cause of later lookups tha
     throws(() => db.mirror('k', { token: '' } as never), ['bad_command', /a mirror accepts only/])
   }))
 
+test('`leaders()` tells its age too', () =>
+  withFar(async (db, cluster) => {
+    const leaders = db.leaders('job', { maxAgeMs: 600 })
+    assert.is(leaders.ageMs, Number.POSITIVE_INFINITY)
+    assert.equal([(await leaders.next()).value, leaders.ageMs < 600], [null, true])
+    const next = leaders.next()
+    for (let ms = 0; ms < 3000; ms += 50, await cluster.advance(50)) assert.ok(leaders.ageMs <= 600, `${leaders.ageMs}`)
+    await cluster.partition([2])
+    await using other = await connect(cluster.replica(0))
+    await other.elect('job')
+    await cluster.advance(5000)
+    assert.ok(leaders.ageMs > 5000)
+    await cluster.heal()
+    assert.equal([(await next).value?.term, leaders.ageMs < 600], [1, true])
+  }))
+
 test('while it reloads it keeps the old copy with its age, and drops the changes before `compacted`', async () => {
   const change = (type: number, key = '') => new Change({ type, key: Buffer.from(key), value: Buffer.from('v') })
   const { put, compacted, current } = ChangeType

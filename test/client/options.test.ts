@@ -34,9 +34,130 @@ test('several URLs in one string are refused as that', async () => {
   for (const list of lists)
     await rejects(connect(list), ['configuration', /must be one URL; pass several as an array/], list)
   await (await connect(`${url.replace('//', '//ann:a,b@')}\n`)).close()
-  await (await connect(`${url}/?zones=a,b&from=http://app`)).close()
   for (const path of ['/eu,west', '/my cluster', '/to/http://replica:7001'])
     await rejects(connect(`${url}${path}`), ['unreachable', /except one that a proxy removes/], path)
+})
+
+test('a query in a URL is refused, and not shown', async () => {
+  const url = replicas.url(0)
+  const refusal = /^invalid replica URL: must have no query; pass options such as secret to connect$/
+  for (const query of ['?secret=hidden', '/?zones=a,b&from=http://app', '/client?x']) {
+    await rejects(connect(url + query), ['configuration', refusal], query)
+    await rejects(connect([url, url + query]), ['configuration', refusal], query)
+    await rejects(Connection.open(url + query), ['configuration', refusal], query)
+  }
+})
+
+test('a number of another type is refused with the name of its option, and that type', async () => {
+  await using db: Untyped = await connect(replicas.urls)
+  const [replica, url] = [replicas.replica(0) as Untyped, replicas.url(0)]
+  const embedded = { id: 0, peers: ['127.0.0.1:1'], durability: 'memory', machine: new KeyValueStore() } as const
+  const calls: [names: string[], call: (options: Untyped) => unknown][] = [
+    [['ttlMs'], (options) => db.put('a', 'b', options)],
+    [['ttlMs'], (options) => replica.put('a', 'b', options)],
+    [['ttlMs'], (options) => db.compareAndSet('a', null, 'b', options)],
+    [['ttlMs'], (options) => db.transaction({ then: [{ put: 'a', value: 'b', ...options }] })],
+    [['ttlMs'], ({ ttlMs }) => db.expire('a', ttlMs)],
+    [['ttlMs'], (options) => db.ephemeral('a', 'b', options)],
+    [['inMs', 'atMs'], (ttl) => setCommand('a', 'b', { ttl })],
+    [['ttlMs', 'waitMs', 'minHoldMs'], (options) => db.lock('a', options)],
+    [['limit', 'windowMs'], (options) => db.rateLimit('a', { limit: 1, windowMs: 1000, ...options })],
+    [['limit', 'maxAgeMs'], (options) => db.keys(options)],
+    [['limit'], ({ limit }) => db.feed('a').last(limit)],
+    [['maxAgeMs'], (options) => db.mirror('a', options)],
+    [['maxAgeMs'], ({ maxAgeMs }) => db.settle(maxAgeMs)],
+    [['requestTimeoutMs', 'openTimeoutMs', 'silenceMs', 'firstRequest'], (options) => connect(url, options)],
+    [
+      ['requestTimeoutMs', 'sessionTtlMs', 'maxCommandWorkMs', 'memoryLimitBytes'],
+      (options) => Replica.open({ ...embedded, ...options }),
+    ],
+  ]
+  const duration = (globalThis as Untyped).Temporal.Duration.from({ seconds: 5 })
+  for (const [type, value] of Object.entries({
+    string: '5000',
+    'Temporal.Duration': duration,
+    object: new Date(),
+    boolean: true,
+  }))
+    for (const [names, call] of calls)
+      for (const name of names) {
+        const expected = new RegExp(`^invalid ${name}: must be a number( of milliseconds)?, got ${type}$`)
+        await rejects((async () => call({ [name]: value }))(), expected, `${call}`)
+      }
+  assert.is(await db.get('a'), null)
+})
+
+test('each method with a fixed number of arguments takes a signal, and refuses other options', async () => {
+  await using db: Untyped = await connect(replicas.urls)
+  const [list, hash, set, sorted, stream, feed] = ['list', 'hash', 'set', 'sortedSet', 'stream', 'feed'].map((kind) =>
+    db[kind]('s'),
+  )
+  const write = { then: [{ put: 's', value: '1' }] }
+  const calls: [target: Untyped, ...calls: [method: string, ...args: unknown[]][]][] = [
+    [db, ['expire', 's', 1], ['compareAndSet', 's', null, '1'], ['ephemeral', 's', '1'], ['increment', 's', 1n]],
+    [db, ['retryTimer', 's'], ['deleteTimer', 's'], ['timers'], ['rateLimit', 's']],
+    ...[db, replicas.replica(0)].map((store): (typeof calls)[number] => [
+      store,
+      ['delete', 's'],
+      ['increment', 's', 1],
+      ['settle', 1],
+      ['transaction', write],
+      ['transaction', { then: [{ get: 's' }] }],
+    ]),
+    [list, ['pop'], ['shift'], ['length'], ['range', 0, 1]],
+    [hash, ['set', 'f', 'v'], ['set', { f: 'v' }], ['get', 'f'], ['entries'], ['increment', 'f', 1], ['size']],
+    [set, ['has', 'm'], ['values'], ['size']],
+    [
+      sorted,
+      ['set', 'm', 1],
+      ['score', 'm'],
+      ['increment', 'm', 1],
+      ['rank', 'm'],
+      ['range', 0, 1],
+      ['shift'],
+      ['size'],
+    ],
+    [stream, ['add', { f: 'v' }, undefined], ['entries', '0-0', 1], ['length']],
+    [feed, ['last', 1], ['start'], ['end'], ['trim', '1-0']],
+  ]
+  const signal = AbortSignal.abort()
+  for (const [target, ...methods] of calls)
+    for (const [method, ...args] of methods) {
+      const call = async (options: object) => {
+        const isLimit = method === 'rateLimit' && options !== signal
+        const result = target[method](...args, isLimit ? { limit: 1, windowMs: 1, ...options } : options)
+        await (result.next?.() ?? result)
+      }
+      const name = `${target.constructor.name}.${method}`
+      await rejects(call({ signal }), 'aborted', name)
+      await rejects(call({ unknown: 1 }), ['bad_command', /unknown/], name)
+      await rejects(call(signal), ['bad_command', /AbortSignal/], name)
+    }
+  for (const adding of [
+    db.list('s', { signal }).push('a'),
+    db.set('s', { signal }).add('a'),
+    db.feed('s', { signal }).end(),
+  ])
+    await rejects(adding, 'aborted')
+  for (const ended of [feed.follow({ signal }), replicas.replica(0).watch('', { signal })])
+    assert.equal(await Array.fromAsync(ended), [])
+  await rejects(db.get('s', { consistency: 'stale', token: db.token }), ['bad_command', /use consistency min/])
+  assert.equal((await db.keys('s')).keys, [])
+})
+
+test('compareAndSet sets its TTL only if it succeeds', async () => {
+  await using db = await connect(replicas.urls)
+  const hours = async () => Math.ceil(((await db.ttl('cas')) as number) / 3_600_000)
+  assert.equal([await db.compareAndSet('cas', null, '1', { ttlMs: 3_000_000 }), await hours()], [true, 1])
+  for (const expected of [null, '2'])
+    assert.equal([await db.compareAndSet('cas', expected, '3', { ttlMs: 7_000_000 }), await hours()], [false, 1])
+  assert.equal([await db.compareAndSet('cas', '1', '2', { ttlMs: 7_000_000 }), await hours()], [true, 2])
+  assert.is(await db.get('cas'), '2')
+  await db.hash('cas/hash').set('f', 'v')
+  for (const expected of [null, 'v']) {
+    const outcomeOf = (options = {}) => db.compareAndSet('cas/hash', expected, '', options).catch(({ code }) => code)
+    assert.is(await outcomeOf({ ttlMs: 1000 }), await outcomeOf())
+  }
 })
 
 test('a prefix that is undefined does not stand for all keys', async () => {

@@ -92,6 +92,7 @@ test('an access outside the declared keys and tags rolls the call back', async (
     [/invalid key/, ['redis', 'get', '{a}'.padEnd(8193)]],
     [/only the properties ttlMs/, ['put', '{a}', 1, { ttl: 1 }]],
     [/invalid ttlMs/, ['put', '{a}', 1, { ttlMs: 0 }]],
+    [/invalid ttlMs: must be a number of milliseconds, got string/, ['put', '{a}', 1, { ttlMs: '5000' }]],
     [/value is undefined/, ['put', '{a}']],
   ]
   for (const [why, step] of refused) {

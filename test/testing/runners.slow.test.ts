@@ -26,6 +26,8 @@ test('works under node:test with fake timers, and exits with a cluster and a cli
   const { status, stdout } = run(`
     test('increments', async ({ mock }) => {
       mock.timers.enable()
+      // The fake timers of Jest also replace this.
+      mock.method(globalThis, 'queueMicrotask', () => {})
       const cluster = await start()
       await cluster.restart(1)
       const db = await connect(cluster.replica(1))

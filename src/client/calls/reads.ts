@@ -71,6 +71,8 @@ export function assertRead(given: ReadOptions): void {
   assertNames('a read', given, ['consistency', 'token', 'maxAgeMs', 'signal'])
   if (given.maxAgeMs !== undefined) assertMaxAge(given.maxAgeMs, given)
   const { consistency = 'linearizable' } = given
+  if (consistency === 'stale' && given.token !== undefined)
+    throw new EpaxosError(ErrorCode.badCommand, 'invalid token: a stale read cannot wait for it; use consistency min')
   if (CONSISTENCIES.includes(consistency)) return
   const expected = CONSISTENCIES.join(', ')
   throw new EpaxosError(ErrorCode.badCommand, `invalid consistency: must be one of ${expected}, got ${consistency}`)

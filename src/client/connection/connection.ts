@@ -1,4 +1,5 @@
-import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
+import { assertNumber } from '../../consensus/base/input.ts'
+import { microtask, type Runtime, type Timer } from '../../consensus/base/runtime.ts'
 import {
   ClientMessageType,
   decodeFromServer,
@@ -221,7 +222,7 @@ export class Connection {
     if (this.#closed) throw new EpaxosError(ErrorCode.closed, 'the connection is closed')
     const id = this.#nextId()
     const request = encodeRequest(id, group, asked)
-    if (this.#parts.length === 0) queueMicrotask(() => this.#flush())
+    if (this.#parts.length === 0) microtask(() => this.#flush())
     this.#parts.push(request)
     this.#pending.set(id, { bytes: group.length, respond })
     this.#outstandingBytes += group.length
@@ -384,7 +385,8 @@ export function ping(connection: Connection, respond: (response: ConnectionRespo
 
 /** Throws an `EpaxosError` with code `configuration`. */
 function checkTime(name: string, ms: number, max: number): void {
-  if (typeof ms === 'number' && ms >= 1 && ms <= max) return
+  assertNumber(name, ms, ErrorCode.configuration)
+  if (ms >= 1 && ms <= max) return
   throw new EpaxosError('configuration', `invalid ${name}: must be from 1 to ${max} ms, got ${ms}`)
 }
 

@@ -82,7 +82,10 @@ export function bytesOf(data: unknown): Uint8Array | null {
  */
 async function loadPackage(isNeeded: boolean): Promise<NodeWebSocket | null> {
   try {
-    return (await import('ws')).default as unknown as NodeWebSocket
+    const loaded = (await import('ws')).default
+    // Cloudflare Workers present themselves as Node, but their bundles have a stub of the package that only throws.
+    if (loaded.OPEN === undefined) throw new Error('the package ws is bundled for browsers')
+    return loaded as unknown as NodeWebSocket
   } catch (error) {
     if (isNeeded || typeof WebSocket === 'undefined') throw error
     return null

@@ -15,6 +15,11 @@ export function socketUrl(text: string): string {
     const rule = isUrlList(text) ? 'one URL; pass several as an array' : 'like ws://127.0.0.1:7001'
     throw new EpaxosError('configuration', `invalid replica URL: must be ${rule}, got ${shownAddress(String(text))}`)
   }
+  if (url.search !== '')
+    throw new EpaxosError(
+      'configuration',
+      'invalid replica URL: must have no query; pass options such as secret to connect',
+    )
   const path = url.pathname.replace(/\/$/, '')
   return `${protocol}//${url.host}${path.endsWith(PATH) ? path : path + PATH}`
 }
@@ -110,6 +115,6 @@ export class ReplicaUrls {
 function learnable(text: string, from: string): string | null {
   const url = URL.canParse(text) && !isUrlList(text) ? new URL(text) : null
   if (url === null || !/^(http|ws)s?:$/.test(url.protocol) || ANY_HOSTS.includes(url.hostname)) return null
-  const socket = socketUrl(text)
+  const socket = socketUrl(url.origin + url.pathname)
   return from.startsWith('wss:') && !socket.startsWith('wss:') ? null : socket
 }

@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import { abortedBy, firstAborted, type Signals } from '../../consensus/base/abort.ts'
-import type { Runtime } from '../../consensus/base/runtime.ts'
+import { microtask, type Runtime } from '../../consensus/base/runtime.ts'
 import { equalBytes } from '../../core/base/bytes.ts'
 import { type CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { utf8 } from '../../store/encoding/calls.ts'
@@ -150,7 +150,7 @@ export class Ephemeral {
     if (!(isRenewed || (await this.#restore())) || !this.#isMissing || !this.#ownership.isMine) return
     this.#isMissing = false
     // An exception of the application must not count as a failed renewal.
-    queueMicrotask(onRestored)
+    microtask(onRestored)
   }
 
   /** Puts the key back, unless another client has taken it. Resolves with whether it did. */

@@ -2,7 +2,7 @@
 
 import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
 import { built } from '../../consensus/execution/arguments.ts'
-import type { Watch } from '../../consensus/execution/watch.ts'
+import type { Watch, WatchOptions } from '../../consensus/execution/watch.ts'
 import { type CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { TransactionResponse } from '../../store/encoding/calls.ts'
 import type { Condition, Operation, Transaction } from '../../store/encoding/commands.ts'
@@ -47,7 +47,7 @@ export interface LeaseStore {
   /** Reads the keys at one moment from one replica, which has at least all that this client has written or read. */
   peek(keys: readonly string[]): Promise<TransactionResponse>
   /** A watch that starts only when it is iterated. Any other would delay this client's writes, such as renewals. */
-  watchLazily(prefix: string): Watch
+  watchLazily(prefix: string, options?: WatchOptions): Watch
   withSignal(signal: AbortSignal): LeaseStore
   /** Why the replicas turn this client away right now; null if they do not. */
   rejection(): EpaxosError | null

@@ -1,6 +1,16 @@
-import { abortedBy, firstAborted, including, NO_SIGNALS, onAbort, type Signals } from '../../consensus/base/abort.ts'
+import {
+  type Abortable,
+  abortedBy,
+  firstAborted,
+  including,
+  NO_SIGNALS,
+  onAbort,
+  type Signals,
+} from '../../consensus/base/abort.ts'
+import { assertNumber } from '../../consensus/base/input.ts'
+import { aging, countingSuspensions } from '../../consensus/base/staleness.ts'
 import { assertNames, built } from '../../consensus/execution/arguments.ts'
-import { closingOnReturn, type Watch } from '../../consensus/execution/watch.ts'
+import { closingOnReturn, type Watch, type WatchOptions } from '../../consensus/execution/watch.ts'
 import { hexOf } from '../../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { utf8 } from '../../store/encoding/calls.ts'
@@ -46,6 +56,20 @@ export interface Leader {
   readonly term: number
   /** The `value` that the leader has passed to `elect`; empty for none. */
   readonly value: string
+}
+
+export interface LeadersOptions extends Abortable {
+  /** Keeps {@link Leaders.ageMs} within this many ms, as for a watch. */
+  readonly maxAgeMs?: number
+}
+
+/** The successive leaders of an election; null while there is none. */
+export interface Leaders extends AsyncGenerator<Leader | null, void, undefined> {
+  /**
+   * The last value that was yielded reflects every change of the leader that happened more than this many ms ago. It is
+   * `Infinity` before the first value, and grows while the client is cut off or the iteration does not continue.
+   */
+  readonly ageMs: number
 }
 
 /** The leadership of an election: a lock whose fencing token is the term. */
@@ -119,22 +143,31 @@ export class Leases {
   }
 
   /** @param store a view of the client with the signals that end the iteration */
-  leaders(name: string, store: LeaseStore): AsyncGenerator<Leader | null, void, undefined> {
+  leaders(name: string, store: LeaseStore, options: WatchOptions = {}): Leaders {
     const keys = leaseKeys('leaders', name)
-    const watch = store.watchLazily(keys.holder)
-    return closingOnReturn(watch, this.#leaders(keys, watch, store))
+    const watch = store.watchLazily(keys.holder, options)
+    const lastRead = { ageMs: () => Number.POSITIVE_INFINITY }
+    const leaders = closingOnReturn(watch, this.#leaders(keys, watch, store, lastRead))
+    return Object.defineProperty(leaders, 'ageMs', { get: () => Math.min(watch.ageMs, lastRead.ageMs()) }) as Leaders
   }
 
-  async *#leaders(keys: LeaseKeys, watch: Watch, store: LeaseStore): AsyncGenerator<Leader | null, void, undefined> {
+  async *#leaders(
+    keys: LeaseKeys,
+    watch: Watch,
+    store: LeaseStore,
+    lastRead: { ageMs: () => number },
+  ): AsyncGenerator<Leader | null, void, undefined> {
     let [last, lastTerm]: [string | null, number] = [null, -1]
-    const view = store.withSignal(watch.signal)
+    const [view, now] = [store.withSignal(watch.signal), countingSuspensions(this.#platform)]
     const read = () => view.transaction({ then: [{ get: keys.holder }, { get: keys.token }] })
     try {
       for await (const { changes } of watch.batches()) {
         // Skip the leader's periodic renewals.
         const isSame = changes.every(({ type, value }) => type === 'put' && value === last)
         if (isSame && lastTerm >= 0) continue
+        const sentMs = now()
         const { results } = await retrying(this.#platform, [watch.signal], read)
+        lastRead.ageMs = aging(now, sentMs)
         const [holder, token] = (results as { value: Uint8Array | null }[]).map(({ value }) => value && utf8(value))
         last = holder ?? null
         const term = last === null ? 0 : Number(token)
@@ -241,6 +274,7 @@ function checkType(field: string, value: unknown, type: string): void {
 
 function checkMs(field: string, value: number, min: number, max: number): void {
   if (Number.isInteger(value) && value >= min && value <= max) return
+  built(() => assertNumber(field, value))
   const message = `invalid ${field}: must be an integer from ${min} to ${max}, got ${value}`
   throw new CommandError(ErrorCode.badCommand, 'refused', message)
 }

@@ -1,3 +1,5 @@
+import type { Abortable } from '../../consensus/base/abort.ts'
+import { assertNumber } from '../../consensus/base/input.ts'
 import type { Runtime } from '../../consensus/base/runtime.ts'
 import { assertNames, built } from '../../consensus/execution/arguments.ts'
 import { closingOnReturn, type Watch } from '../../consensus/execution/watch.ts'
@@ -30,11 +32,11 @@ const MAX_PAGE_EVENTS = 256
  */
 export class Feed<Event = unknown> extends Collection {
   readonly #key: Bytes
-  readonly #watch: () => Watch
+  readonly #watch: (options: Abortable) => Watch
   readonly #runtime: Runtime
 
   /** @internal */
-  constructor(store: Store, key: Bytes, watch: () => Watch, runtime: Runtime) {
+  constructor(store: Store, key: Bytes, watch: (options: Abortable) => Watch, runtime: Runtime) {
     super(store, key)
     this.#key = key
     this.#watch = watch
@@ -50,11 +52,13 @@ export class Feed<Event = unknown> extends Collection {
    *
    * @param options `after` is a `position`, from any client; if it is absent, null or 0, the first event is number 1
    */
-  follow(options: { readonly after?: string | 0 | null | undefined } = {}): AsyncGenerator<FeedEntry<Event>, void> {
-    built(() => assertNames('follow', options, ['after']))
+  follow(
+    options: Abortable & { readonly after?: string | 0 | null | undefined } = {},
+  ): AsyncGenerator<FeedEntry<Event>, void> {
+    built(() => assertNames('follow', options, ['after', 'signal']))
     const position = (options.after ?? 0) === 0 ? BEGINNING : (options.after as string)
     seqOf(position)
-    const watch = this.#watch()
+    const watch = this.#watch(options)
     return closingOnReturn(watch, this.#follow(watch, position))
   }
 
@@ -64,23 +68,24 @@ export class Feed<Event = unknown> extends Collection {
    */
   async last(
     limit: number,
-    options: { readonly before?: string | undefined; readonly maxAgeMs?: number } = {},
+    options: Abortable & { readonly before?: string | undefined; readonly maxAgeMs?: number } = {},
   ): Promise<FeedEntry<Event>[]> {
-    built(() => assertNames('last', options, ['before', 'maxAgeMs']))
+    built(() => assertNames('last', options, ['before', 'maxAgeMs', 'signal']))
+    built(() => assertNumber('limit', limit))
     if (!Number.isSafeInteger(limit) || limit < 1) throw invalid(`limit: must be a positive integer, got ${limit}`)
     const from = options.before === undefined ? '+' : `${Math.max(seqOf(options.before) - 1, 0)}`
-    return (await this.#range('xrevrange', from, '-', limit, options.maxAgeMs)).map(([entry]) => entry)
+    return (await this.#range('xrevrange', from, '-', limit, options)).map(([entry]) => entry)
   }
 
   /** The position before the oldest event that is not trimmed. Follow from it to accept the loss of earlier ones. */
-  async start(): Promise<string> {
-    const end = await this.end()
-    return (await this.#range('xrange', '-', '+', 1))[0]?.[1] ?? end
+  async start(options?: Abortable): Promise<string> {
+    const end = await this.end(options)
+    return (await this.#range('xrange', '-', '+', 1, options))[0]?.[1] ?? end
   }
 
   /** The position of the latest event, even if that is trimmed. Follow from it to get only later ones. */
-  async end(): Promise<string> {
-    return ((await this.read('xlast')) as readonly string[])[0] as string
+  async end(options?: Abortable): Promise<string> {
+    return ((await this.read(options, 'xlast')) as readonly string[])[0] as string
   }
 
   /**
@@ -88,11 +93,11 @@ export class Feed<Event = unknown> extends Collection {
    * {@link follow}, so that an old position does not remove the events of a new feed. It removes the oldest events
    * first, in steps; if it fails, call it again.
    */
-  async trim(through: string): Promise<void> {
+  async trim(through: string, options?: Abortable): Promise<void> {
     const seq = seqOf(through)
     try {
       let left = 1
-      while (left > 0) left = Number(await this.change('xcut', through))
+      while (left > 0) left = Number(await this.change(options, 'xcut', through))
       if (left === 0) return
     } catch (error) {
       if ((error as CommandError).code !== ErrorCode.badCommand) throw error
@@ -102,16 +107,16 @@ export class Feed<Event = unknown> extends Collection {
     for (let limit = MAX_PAGE_EVENTS; ;) {
       let page: readonly (readonly [id: string])[]
       try {
-        page = (await this.read('xrange', '-', seq, 'COUNT', limit)) as unknown as typeof page
+        page = (await this.read(options, 'xrange', '-', seq, 'COUNT', limit)) as unknown as typeof page
       } catch (error) {
         if ((error as CommandError).code !== ErrorCode.tooLarge || limit === 1) throw error
         limit = Math.ceil(limit / 8)
         continue
       }
-      await this.#after(through, await this.end(), 1).catch((error: CommandError) => {
+      await this.#after(through, await this.end(options), 1, options).catch((error: CommandError) => {
         if (error.code !== ErrorCode.feedTrimmed) throw error
       })
-      if (page.length > 0) await this.change('xdel', ...page.map(([id]) => id))
+      if (page.length > 0) await this.change(options, 'xdel', ...page.map(([id]) => id))
       if (page.length < limit) return
       limit = Math.min(2 * limit, MAX_PAGE_EVENTS)
     }
@@ -124,8 +129,8 @@ export class Feed<Event = unknown> extends Collection {
     let [position, limit, isDue] = [from, MAX_PAGE_EVENTS, true]
     const { signal } = watch
     const read = async () => {
-      const end = await this.end()
-      const page = await this.#after(position, end, limit)
+      const end = await this.end({ signal })
+      const page = await this.#after(position, end, limit, { signal })
       return { end, page }
     }
     for await (const { changes } of watch.batches()) {
@@ -157,10 +162,10 @@ export class Feed<Event = unknown> extends Collection {
    *
    * @param end must have been read before this call, so that the events up to it exist unless they were removed
    */
-  async #after(position: string, end: string, limit: number): Promise<FeedEntry<Event>[]> {
+  async #after(position: string, end: string, limit: number, options?: Abortable): Promise<FeedEntry<Event>[]> {
     if (position === end) return []
     const next = seqOf(position) + 1
-    const found = next > seqOf(end) ? null : await this.#range('xrange', `${next}`, '+', limit)
+    const found = next > seqOf(end) ? null : await this.#range('xrange', `${next}`, '+', limit, options)
     const page: FeedEntry<Event>[] = []
     for (const [entry, previous] of found ?? []) {
       if (previous !== (page.at(-1)?.position ?? position)) break
@@ -173,8 +178,14 @@ export class Feed<Event = unknown> extends Collection {
     throw new CommandError(ErrorCode.feedReplaced, 'refused', why)
   }
 
-  async #range(name: string, from: string, to: string, limit: number, maxAgeMs?: number): Promise<Chained<Event>[]> {
-    const found: unknown = await this.readWithin(maxAgeMs, name, from, to, 'COUNT', limit)
+  async #range(
+    name: string,
+    from: string,
+    to: string,
+    limit: number,
+    options: Abortable & { readonly maxAgeMs?: number } = {},
+  ): Promise<Chained<Event>[]> {
+    const found: unknown = await this.readWithin(options, name, from, to, 'COUNT', limit)
     return (found as readonly [string, string[]][]).map(([position, [jsonField, json, afterField, after]]) => {
       if (jsonField !== 'json' || afterField !== 'after')
         throw new CommandError(ErrorCode.wrongType, 'refused', `the stream entry ${position} is no event of a feed`)

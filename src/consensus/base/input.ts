@@ -15,6 +15,18 @@ export function shownAddress(text: string): string {
   return `${shown(text)}${isBare ? '; an IPv6 address needs brackets, as in [::1]:7000' : ''}`
 }
 
+/** Returns the message for an option that is no number, such as `'5000'` or a `Temporal.Duration`. It names the type. */
+export function notANumber(name: string, value: unknown): string {
+  const tag = (value as { readonly [Symbol.toStringTag]?: string } | null)?.[Symbol.toStringTag]
+  const type = value === null ? 'null' : typeof value === 'object' ? (tag ?? 'object') : typeof value
+  return `invalid ${name}: must be a number${name.endsWith('Ms') ? ' of milliseconds' : ''}, got ${type}`
+}
+
+/** Throws an `EpaxosError` with this code unless the value is a number. */
+export function assertNumber(name: string, value: unknown, code: ErrorCode = ErrorCode.badCommand): void {
+  if (typeof value !== 'number') throw new EpaxosError(code, notANumber(name, value))
+}
+
 /** Whether a text that should be one URL is a list, which may parse as a URL with an odd path or host. */
 export function isUrlList(text: string): boolean {
   // A password may contain any of the separators, and a path or a query may too, except before a scheme.

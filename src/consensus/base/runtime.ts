@@ -41,6 +41,11 @@ class SystemTimer implements Timer {
 /** The function is captured at load time: a test that installs fake timers would otherwise stall a client forever. */
 const { setImmediate } = globalThis
 
+/** Like `queueMicrotask`, which the fake timers of Jest replace. */
+export function microtask(action: () => void): void {
+  void Promise.resolve().then(action)
+}
+
 /** The runtime of Node, or of a browser. */
 export const systemRuntime: Runtime = {
   now: () => performance.now(),

@@ -3,6 +3,7 @@
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { abortedBy, firstAborted, onAbort, type Signals } from './abort.ts'
 import type { Clock } from './clock.ts'
+import { notANumber } from './input.ts'
 import type { Runtime } from './runtime.ts'
 
 /** A time daemon may slew a clock by 10 %, which no process can detect, and a clock drifts by 0.1 %. */
@@ -70,10 +71,10 @@ export function assertMaxAge(
   { consistency, token }: { consistency?: unknown; token?: unknown } = {},
 ) {
   const invalid = (why: string) => new CommandError(ErrorCode.badCommand, 'refused', `invalid maxAgeMs: ${why}`)
-  if (!Number.isInteger(maxAgeMs) || maxAgeMs < 0 || maxAgeMs > MAX_AGE_MS) {
-    const got = typeof maxAgeMs === 'number' ? maxAgeMs : typeof maxAgeMs
-    throw invalid(`must be an integer from 0 to ${MAX_AGE_MS}, got ${got}`)
-  }
+  if (typeof maxAgeMs !== 'number')
+    throw new CommandError(ErrorCode.badCommand, 'refused', notANumber('maxAgeMs', maxAgeMs))
+  if (!Number.isInteger(maxAgeMs) || maxAgeMs < 0 || maxAgeMs > MAX_AGE_MS)
+    throw invalid(`must be an integer from 0 to ${MAX_AGE_MS}, got ${maxAgeMs}`)
   if (consistency !== undefined || token !== undefined) throw invalid('cannot be combined with consistency or token')
 }
 

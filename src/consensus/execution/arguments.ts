@@ -21,7 +21,8 @@ export function assertNames(
   names: readonly string[],
   code: ErrorCode = ErrorCode.badCommand,
 ): void {
-  const isObject = typeof given === 'object' && given !== null
+  // A signal in place of `{ signal }` has no properties to refuse.
+  const isObject = typeof given === 'object' && given !== null && !(given instanceof AbortSignal)
   // A string in place of the options is likely a secret.
   const value = typeof given === 'string' && code === ErrorCode.configuration ? 'a string' : given
   const other = isObject ? Object.keys(given).find((name) => !names.includes(name)) : String(value)

@@ -1,7 +1,7 @@
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { ClusterVersion } from '../../core/protocol/cluster-version.ts'
 import { MAX_REPLICAS } from '../../core/protocol/quorums.ts'
-import { shownAddress } from '../base/input.ts'
+import { assertNumber, shownAddress } from '../base/input.ts'
 import { COMMAND_LIMIT_RANGES, COMMAND_LIMITS, type CommandLimits } from '../execution/allowance.ts'
 import { assertNames } from '../execution/arguments.ts'
 import { instantiate } from '../execution/capabilities.ts'
@@ -280,8 +280,6 @@ const TYPES = {
   listen: 'string',
   data: 'string',
   advertise: 'string',
-  requestTimeoutMs: 'number',
-  upgradeAfterMs: 'number',
   onFailure: 'function',
 } as const
 
@@ -293,6 +291,8 @@ export function assertOptionNames(options: ReplicaOptions): void {
 /** Checks the options and fills in the defaults. Throws an `EpaxosError` with code `configuration`. */
 export function resolveOptions(options: ReplicaOptions): ResolvedOptions {
   assertOptionNames(options)
+  for (const [name, value] of Object.entries(options))
+    if (value != null && /(Ms|Bytes|PerSecond)$/.test(name)) assertNumber(name, value, ErrorCode.configuration)
   for (const [name, type] of Object.entries(TYPES)) {
     const value = options[name as keyof typeof TYPES]
     check(value == null || typeof value === type, `invalid ${name}: must be a ${type}, got ${typeof value}`)

@@ -1,8 +1,16 @@
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
-import { including, NO_SIGNALS, type Signals } from '../base/abort.ts'
+import {
+  type Abortable,
+  firstAborted,
+  including,
+  NO_SIGNALS,
+  onAbort,
+  type Signals,
+  takeSignal,
+} from '../base/abort.ts'
 import { type Clock, pause } from '../base/clock.ts'
 import { settle } from '../base/staleness.ts'
-import { built } from '../execution/arguments.ts'
+import { built, onlySignal } from '../execution/arguments.ts'
 import { encodeGroup } from '../execution/groups.ts'
 import { closeMachine } from '../execution/lifecycle.ts'
 import type { StateMachine } from '../execution/machine.ts'
@@ -261,8 +269,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * sees the write, on any replica. It only waits, about 11 % longer than the bound. Rejects with `bad_command` or
    * `aborted`.
    */
-  settle(maxAgeMs: number): Promise<void> {
-    return settle(this[RUNTIME], maxAgeMs, this[SIGNALS])
+  async settle(maxAgeMs: number, options?: Abortable): Promise<void> {
+    return settle(this[RUNTIME], maxAgeMs, onlySignal('settle', options, this[SIGNALS]))
   }
 
   /**
@@ -281,15 +289,20 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
 
   /**
    * Watches the keys with a prefix for changes. The state machine must report them (`StateMachine.watches`). The watch
-   * waits while the replica is not ready, and ends when it is closed.
+   * waits while the replica is not ready, and ends when it is closed or its signal aborts.
    *
    * It covers the later writes through this object, and all others after {@link Watch.ready}. Later writes wait for its
    * start, for at most half of `requestTimeoutMs`. If one cannot wait longer, the watch begins with `compacted`.
    */
-  watch(prefix: IfWatchable<Machine, string | Uint8Array>, options: WatchOptions = {}): Watch {
+  watch(prefix: IfWatchable<Machine, string | Uint8Array>, options: WatchOptions & Abortable = {}): Watch {
+    const [others, signals] = takeSignal(options, NO_SIGNALS)
     const ask = askReplica(localEntry(this.#service, this.#options.requestCheck), this.#clock)
     const poll: WatchPoll = (group, isOpen, ...rest) => ask(group, () => isOpen() && this.#closing === null, ...rest)
-    return new Watch(prefix, options, { clock: this.#clock, poll, hold: () => this[CALLS].holdWrites() })
+    const hold = () => this[CALLS].holdWrites()
+    const watch = new Watch(prefix, others, { clock: this.#clock, poll, hold, ended: () => stopListening() })
+    const stopListening = onAbort(signals, () => watch.close())
+    if (firstAborted(signals) !== undefined) watch.close()
+    return watch
   }
 
   /**

@@ -6,7 +6,7 @@ import type { GroupOptions } from '../../consensus/execution/groups.ts'
 import { fromLatin1, latin1 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { KeyStat } from '../../store/encoding/command-results.ts'
-import { type Condition, TAG_BYTES } from '../../store/encoding/commands.ts'
+import { type PortCondition, TAG_BYTES } from '../../store/encoding/commands.ts'
 import { Role } from '../../store/encoding/roles.ts'
 import type { SetOptions } from '../../store/encoding/string-commands.ts'
 
@@ -396,7 +396,7 @@ export function etagOf(tag: Uint8Array): string {
  * The precondition of a write: `If-Match` with the ETag of a GET, `If-Match: *` (the key exists), or `If-None-Match: *`
  * (the key does not exist). Null for none. Throws `malformed` for anything else.
  */
-export function conditionOf(header: (name: string) => string, key: Uint8Array): Condition | null {
+export function conditionOf(header: (name: string) => string, key: Uint8Array): PortCondition | null {
   const [match, noneMatch] = [header('if-match'), header('if-none-match')]
   if (match === '' && noneMatch === '') return null
   if (match === '' && noneMatch === '*') return { key, absent: true }

@@ -1,4 +1,4 @@
-import type { Runtime } from '../../consensus/base/runtime.ts'
+import { microtask, type Runtime } from '../../consensus/base/runtime.ts'
 import type { RequestCheck } from '../../consensus/execution/machine.ts'
 import { SILENT } from '../../consensus/node/base/logger.ts'
 import type { Requests } from '../../consensus/node/base/requests.ts'
@@ -32,22 +32,22 @@ export class InProcessServer implements InProcessPort<never> {
 
   open(client: InProcessEnd): InProcessEnd {
     this.#connections ??= this.#start()
-    const close = () => queueMicrotask(() => client.closed())
+    const close = () => microtask(() => client.closed())
     const events = this.#connections.opened({
       remoteAddress: '',
       bufferedBytes: 0,
-      send: (frame) => queueMicrotask(() => client.message(frame as Uint8Array)),
+      send: (frame) => microtask(() => client.message(frame as Uint8Array)),
       markAuthenticated: () => {},
       end: close,
       close,
     })
     return {
       message: (frame) =>
-        queueMicrotask(() => {
+        microtask(() => {
           events.message(frame, true)
           events.received?.(0, 0)
         }),
-      closed: () => queueMicrotask(() => events.closed('')),
+      closed: () => microtask(() => events.closed('')),
     }
   }
 

@@ -1,3 +1,4 @@
+import { assertNumber } from '../../consensus/base/input.ts'
 import { readU32, writeU16, writeU32 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import { ResultOutcome, readResult } from './command-results.ts'
@@ -192,6 +193,7 @@ function keyBytes(name: string, given: Bytes): Uint8Array {
 
 function keyCount(name: string, given: number): number {
   if (Number.isInteger(given) && given >= 1 && given <= MAX_PAGE_KEYS) return given
+  assertNumber(name, given)
   throw new EpaxosError(
     ErrorCode.badCommand,
     `invalid ${name}: must be an integer from 1 to ${MAX_PAGE_KEYS}, got ${given}`,

@@ -1,3 +1,4 @@
+import { notANumber } from '../../consensus/base/input.ts'
 import { assertNames } from '../../consensus/execution/arguments.ts'
 import { equalBytes, latin1 } from '../../core/base/bytes.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -121,6 +122,8 @@ export class Transaction implements Tx {
   put(name: string, value: unknown, options?: { readonly ttlMs?: number | undefined }): void {
     if (options !== undefined) assertNames('a put', options, ['ttlMs'])
     const ms = options?.ttlMs
+    if (ms !== undefined && typeof ms !== 'number' && this.#options.keyspace.format.namesTtlType)
+      throw bad(notANumber('ttlMs', ms))
     if (ms !== undefined && !(Number.isSafeInteger(ms) && ms > 0))
       throw bad(`invalid ttlMs: must be a positive integer, got ${ms}`)
     const [key, bytes] = [this.#key(name), this.#serialized(value, 'value')]

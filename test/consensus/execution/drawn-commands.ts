@@ -69,7 +69,7 @@ export class Commands {
       { key, equals: this.#value() },
       { key, absent: true },
       { key, present: true },
-      { key, unchanged },
+      { key, unchanged } as never,
     ])
   }
 

@@ -50,7 +50,7 @@ const READS: readonly ((key: string) => Uint8Array)[] = [
   (prefix) => scanCommand(0, 10, prefix),
   (key) => commands.transactionCommand({ if: [{ key, absent: true }] }),
   (key) => commands.transactionCommand({ if: [{ key, equals: '1' }], then: [{ get: 'r/1' }] }),
-  (key) => commands.transactionCommand({ if: [{ key, unchanged: new Uint8Array(0) }] }),
+  (key) => commands.transactionCommand({ if: [{ key, unchanged: new Uint8Array(0) } as never] }),
   (key) => commands.transactionCommand({ else: [{ get: key }] }),
   (key) => copyCommand(key, 'w/copy'),
 ]

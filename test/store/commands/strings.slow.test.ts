@@ -230,7 +230,7 @@ test('unchanged: the key has the value and the expiry time that a stat saw, or i
   const machine = new KeyValueMachine()
   const tag = () => readStat(readResult(applyAt(machine, statCommand('k'), 1)))?.tag ?? NO_TAG
   const holds = (unchanged: Uint8Array) => {
-    const command = transactionCommand({ if: [{ key: 'k', unchanged }] })
+    const command = transactionCommand({ if: [{ key: 'k', unchanged } as never] })
     return readTransactionResult(apply(machine, command)).succeeded
   }
   assert.ok(holds(tag()))
