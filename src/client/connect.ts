@@ -38,7 +38,7 @@ export interface ConnectOptions extends ConnectionOptions {
  */
 const SILENCE_WITHOUT_SESSION_MS = 5000
 
-/** Implements `connect` (index.ts) with the clocks and sockets of `platform`. */
+/** Connects to the first of the URLs that responds, with the clocks and sockets of `platform`. */
 export async function connectOn<Machine = unknown>(
   platform: Platform,
   urls: string | readonly string[],
@@ -56,7 +56,7 @@ export async function openParts(
   const names = ['session', 'firstRequest', 'learn', 'requestTimeoutMs', ...CONNECTION_OPTIONS]
   assertNames('a client', options, names, ErrorCode.configuration)
   const { session = true, firstRequest = 1, learn = true, requestTimeoutMs = 10_000, ...connection } = options
-  // Undefined if, say, an environment variable is missing.
+  // `urls` is undefined if it comes from an environment variable that is not set.
   const known = new ReplicaUrls([urls ?? []].flat())
   const pipelineOptions = {
     ...(session === false && { silenceMs: SILENCE_WITHOUT_SESSION_MS }),

@@ -18,7 +18,7 @@ const URL_IN_PROCESS = 'ws://in-process'
 /** There is no other replica to fail over to, and a silent replica means that this process is busy. */
 const ONE_REPLICA: ConnectOptions = { learn: false, silenceMs: Number.POSITIVE_INFINITY, openTimeoutMs: 2 ** 31 - 1 }
 
-/** Implements `connect` (index.ts) for a replica in this process. */
+/** Connects to a replica in this process once it is ready. The client closes with the replica. */
 export async function connectInProcess<Machine>(
   replica: EmbeddedReplica<Machine>,
   options: InProcessOptions,

@@ -13,7 +13,6 @@ export interface RateLimit {
   readonly windowMs: number
 }
 
-/** The decision for one request. */
 export interface RateLimitResult {
   readonly allowed: boolean
   /** The number of requests still allowed in this window. */

@@ -7,8 +7,6 @@ import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 import type { Bytes } from '../../store/encoding/commands.ts'
 import { assertPrefix, type KeyRange, type PageEntry } from '../../store/encoding/queries.ts'
 
-// Options and results of reads.
-
 export interface ReadOptions extends Abortable {
   /**
    * - `linearizable` (default): sees every write that any replica acknowledged before. Contacts a quorum.
@@ -26,7 +24,6 @@ export interface ReadOptions extends Abortable {
   readonly maxAgeMs?: number
 }
 
-/** A value with its read token and staleness. */
 export interface ReadResult {
   /** Null if the key does not exist. */
   readonly value: Uint8Array | null

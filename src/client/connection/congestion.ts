@@ -73,7 +73,7 @@ export class Congestion {
   }
 }
 
-/** A replica's fixed cost per group, in addition to its bytes. */
+/** A replica counts each group as this many bytes more than it has, against its limit on requests in flight. */
 const GROUP_OVERHEAD_BYTES = 256
 
 /** The cost of the requests in flight on a connection, in bytes. */

@@ -22,7 +22,7 @@ import { socketUrl } from './urls.ts'
 
 /**
  * A replica's response to a group of commands. `results` is a view that is valid until the callback returns; read it
- * with `ResultReader` (results.ts describes the layout). `token` is empty unless it was requested. `ageMs` is the
+ * with `ResultReader`, which yields one result for each command. `token` is empty unless it was requested. `ageMs` is the
  * staleness of a stale read, or null if unknown.
  */
 export type ConnectionResponse =
@@ -300,7 +300,7 @@ export class Connection {
     }
   }
 
-  /** The replica sends the welcome again whenever the URLs change. */
+  /** The welcome ends the handshake. The replica sends it again whenever the URLs of the members change. */
   #onWelcome(welcome: Welcome): void {
     if (welcome.id !== this.id || welcome.clusterId !== this.clusterId) {
       throw new EpaxosError(ErrorCode.malformed, 'the replica changed its id or cluster id')
@@ -331,7 +331,7 @@ export class Connection {
     for (const frame of frames(parts)) this.#socket.send(frame)
   }
 
-  /** Wraps around; skips numbers still in use. */
+  /** Request ids wrap around, so this skips those of requests that are still pending. */
   #nextId(): number {
     do this.#lastId = (this.#lastId + 1) >>> 0
     while (this.#pending.has(this.#lastId))

@@ -131,7 +131,7 @@ export class Failover {
     return this.#refusal?.error ?? (this.#urls.allForeign ? foreignCluster() : null)
   }
 
-  /** Resets the backoff after a successful request. */
+  /** Call this after a successful request. */
   resetBackoff(): void {
     this.#tries = 0
   }

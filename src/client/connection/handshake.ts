@@ -11,7 +11,7 @@ import {
   type UserKeys,
 } from '../../store/users/credentials.ts'
 
-/** The option with which a follower logs in for a user, instead of a password. It is not part of the public API. */
+/** The internal option that has the keys derived from a user's password. A follower logs in for its clients with it. */
 export const USER_KEYS: unique symbol = Symbol('user keys')
 
 /** The credentials of a client, and the cluster that it expects. */

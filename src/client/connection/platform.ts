@@ -1,7 +1,7 @@
 import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
 import { openSocket } from './socket.ts'
 
-/** All that the client library takes from its environment. Implementations: {@link systemPlatform}, the simulator's. */
+/** All that the client library takes from its environment, so that tests can replace it. */
 export interface Platform extends Runtime {
   readonly openSocket: typeof openSocket
   /** Returns random bytes that are unique across clients. */

@@ -3,9 +3,9 @@ import type { Connection } from './connection.ts'
 import { type PendingCommand, RequestGroup } from './group.ts'
 
 /**
- * The owner's side of the stream of a session (architecture.md, Streams): numbers its groups, and decides which one is
- * sent next. When a group returns without having run, those behind it cannot run either, so sending resumes with that
- * group.
+ * Numbers the groups of one session, and decides which one is sent next. Replicas run them strictly in the order of
+ * their numbers. So when a group returns without having run, those behind it cannot run either, and sending resumes
+ * with that group.
  */
 export class RequestStream {
   readonly session: string | Uint8Array

@@ -9,9 +9,9 @@ import type { Bytes } from '../../store/encoding/commands.ts'
 import { Collection, type Store } from '../calls/collections.ts'
 import { retrying } from '../connection/retries.ts'
 
-// `store/json/feeds.ts` describes how a feed is stored. A position is the ID of a stream entry.
+// A feed is stored as a stream, and a position is the ID of an entry. The first part of an ID is the number of its
+// event. An entry has two fields: `json` with the event, and `after` with the second part of the previous ID.
 
-/** An event of a feed. */
 export interface FeedEntry<Event = unknown> {
   /** 1 for the first event of the feed, and so on, without gaps. */
   readonly seq: number
@@ -63,8 +63,8 @@ export class Feed<Event = unknown> extends Collection {
   }
 
   /**
-   * Up to `limit` events, newest first: the latest ones, or those before the position `before`. For `maxAgeMs`, see
-   * `ReadOptions`.
+   * Up to `limit` events, newest first: the latest ones, or those before the position `before`. With `maxAgeMs`, the
+   * events of that many ms may be missing.
    */
   async last(
     limit: number,
