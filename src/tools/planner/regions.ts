@@ -61,9 +61,9 @@ export function positionsOf({ regions }: RegionTable, names: readonly string[]):
   })
 }
 
-/** Keyboards and editors differ in how they encode an accent. */
+/** Keyboards and editors differ in how they encode an accent or a space. */
 function normalized(name: string): string {
-  return name.trim().normalize()
+  return name.trim().replaceAll(/\s+/g, ' ').normalize()
 }
 
 /** How many characters to add, remove or replace (Levenshtein). */

@@ -99,7 +99,7 @@ for (const [value, why] of BAD) {
 }
 
 test('a name is found however its accents are encoded, and with spaces around it', () => {
-  const forms = ['S\u00e3o Paulo', 'Sa\u0303o Paulo', ' S\u00e3o Paulo', 'S\u00e3o Paulo\u00a0']
+  const forms = ['S\u00e3o Paulo', 'Sa\u0303o Paulo', ' S\u00e3o Paulo', 'S\u00e3o\u00a0Paulo\u00a0']
   for (const written of forms) {
     const table = regionTable({ regions: ['a', written], roundTripMs: [ROW, ROW] })
     for (const asked of forms) assert.equal(positionsOf(table, [asked]), [1])
