@@ -44,7 +44,7 @@ export function mayDo(
   return true
 }
 
-/** For a command that {@link mayDo} refuses: a role that it needs, with the key as its prefix; null if there is none. */
+/** For a command that {@link mayDo} refuses: a role that it needs, with the key as its prefix, or null. */
 export function lackingGrant(roles: Roles, command: Uint8Array, users: Users | null, calls?: Calls): Grant | null {
   let lacking: Grant | null = null
   const has: Roles['has'] = (role, bytes = EVERYTHING, start, end) => {

@@ -114,7 +114,7 @@ test('without a quorum, a right password is accepted, and a wrong one is refused
     for (const password of ['second', 'x'.repeat(1025)]) {
       const refusal = await refusalOf('bob', password)
       assert.match(refusal, /^-LOADING |not_ready/, port)
-      assert.is(await refusalOf('nobody', password), refusal, port)
+      assert.is(await refusalOf('eve', password), refusal, port)
     }
     assert.ok(await LOGINS[port]?.('bob', 'first'), port)
   }

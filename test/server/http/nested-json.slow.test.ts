@@ -54,7 +54,7 @@ test('the limit is the same on both ports, and brackets in strings do not count'
   assert.equal([await before, await after], [1, 2])
 })
 
-test('the port of the library checks before it looks for the keys of a user, and also the call of a timer', async () => {
+test('the port of the library checks before it authorizes, and also the call of a timer', async () => {
   for (const login of [{ secret: SECRET }, { user: 'ann', password: 'horse' }]) {
     await using client = await connect(replicas.url(0), login)
     for (const command of [callOf('['.repeat(4e6)), timerCall('fire', 'name', '['.repeat(4e6)).command])
