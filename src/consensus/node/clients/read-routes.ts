@@ -25,7 +25,7 @@ import type { ListingExpiries } from './time/listing-expiries.ts'
 import { asksForTime } from './time/time-hold.ts'
 import type { Proposals } from './writes/proposals.ts'
 
-/** A member, or a follower. */
+/** What the routes use of their owner, which is a member or a follower. */
 export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
   readonly expiries: Pick<
     Expiries,
@@ -41,15 +41,15 @@ export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
 }
 
 /**
- * Chooses how a member or a follower serves an admitted group. It takes the first way that the mode allows:
+ * Chooses how a member or a follower serves an admitted group. A key is due if its expiry time has passed, but no
+ * command has removed it yet. The group takes the first way that its mode allows:
+ * - **Local:** at once from the state, or once that has reached a token. A mode that bounds the age needs a state
+ *   within its bound, and no due key.
+ * - **Quorum:** after asking the peers for the latest writes. A follower leaves this way and the next to a member.
+ * - **Log:** as a write, behind the commands that expire its due keys.
  *
- * 1. **Local:** at once from the state (`StaleReads`), or once that has reached a token (`Reads`). A mode that
- *    bounds the age needs a state within its bound (`Freshness`), and no due key.
- * 2. **Quorum:** after a probe of the peers (`Reads`). A follower leaves this way and the next to its source.
- * 3. **Log:** as a write, behind the expiries of its due keys (`Proposals`).
- *
- * A read that has waited goes to the log after all if a key has become due, or if it fails the check for several keys.
- * A view that finds a due key does so as another command (`withRepeats`). A port adds only the order of a connection.
+ * A read that has waited goes to the log after all if a key has become due, or if it reads several keys of which one
+ * was written meanwhile.
  */
 export class ReadRoutes {
   readonly reads: Reads
@@ -60,7 +60,7 @@ export class ReadRoutes {
   constructor(member: ReadRoutesParts, staleBudget: Budget) {
     this.#member = member
     this.reads = new Reads(member, (group) => this.#toLog(group))
-    // A group with a bound is admitted by a replica that is not ready, too.
+    // A group with a staleness bound is admitted even by a replica that is not ready, but cannot go to the log there.
     this.staleReads = new StaleReads(member, staleBudget, (group) => {
       const reason = member.notReady
       if (reason === null) this.#toLog(group)
@@ -106,8 +106,8 @@ export class ReadRoutes {
   }
 
   /**
-   * Serves a group with a bound from the local state, which must be readable, or refuses it. Returns false if it does
-   * neither: the caller then admits the group without its bound.
+   * Serves a group with a staleness bound from the local state, which must be readable, or refuses it. Returns false if
+   * it does neither: the caller then admits the group without its bound.
    */
   submitWithin(group: Uint8Array, maxAgeMs: number, respond: Respond, requester: Requester): boolean {
     const { freshness, expiries } = this.#member
@@ -122,9 +122,10 @@ export class ReadRoutes {
         return true
       }
       const isReady = this.#member.notReady === null
-      // A ready replica makes a linearizable read wait for the agreed time.
+      // Without the agreed time, a ready replica serves such a group as a linearizable read, which waits for that time.
       if (isReady && expiries.stampTime() === null && asksForTime(group, machine)) return false
-      // `StaleReads` judges several reads one by one. But those of a pipeline would wait for the due one anyway.
+      // A group of several reads is served, and only its reads of due keys are sent again. A single read or a pipeline
+      // is checked as a whole instead: the reads of a pipeline would wait for the due one anyway.
       const isWhole = readU32(group, GROUP_COUNT_AT) === 1 || (isReady && requester.isOrdered === true)
       if (isWhole && expiries.mayBeDue(group)) return false
       this.staleReads.submit(group, respond, requester, false)
@@ -161,7 +162,7 @@ function assertOnlyReads(group: Uint8Array, machine: StateMachine): void {
     throw new EpaxosError(ErrorCode.badCommand, 'a query must not write: send this command with call or propose')
 }
 
-/** Whether the group starts with a query. If so, it must contain only queries. */
+/** Whether the group starts with a query, such as a listing or a scan. If so, it must contain only queries. */
 export function startsWithQuery(group: Uint8Array, { keyspace }: Pick<StateMachine, 'keyspace'>): boolean {
   return keyspace?.queries.has(group, GROUP_HEADER_BYTES + (group[5] as number) + 4) === true
 }

@@ -46,7 +46,7 @@ export class ReadOfAll implements OwnedRead {
 
 interface FreshnessParts extends MemberParts {
   readonly options: PartOptions & {
-    /** Told of each check that ends while reads have a bound. */
+    /** Told of each check that ends while reads have a staleness bound. */
     readonly followers: { confirmed(): void }
   }
 }
@@ -105,7 +105,7 @@ export class Freshness implements TurnPart {
     this.#member.arm()
   }
 
-  /** Makes one check begin as soon as any bound could. */
+  /** Makes one check begin as soon as it would for the tightest staleness bound. */
   hurry(): void {
     this.#isHurried = true
     this.#plan(this.#member.options.clock.now())

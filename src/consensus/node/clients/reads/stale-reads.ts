@@ -16,7 +16,7 @@ const REENTERED = 'invalid stale read: must not be called by a state machine or 
 
 type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'mayLag'>
 
-/** A member, or a follower. */
+/** What stale reads use of their owner, which is a member or a follower. */
 export interface StaleReadsParts extends Pick<ReadsParts, 'options' | 'arm'>, Pick<MemberParts, 'notReady'> {
   /** See `Expiries`. */
   readonly expiries: ReadsParts['expiries'] & {
@@ -56,8 +56,9 @@ export class StaleReads implements TurnPart {
    * Serves a group of commands from the current state, immediately if the budget of the turn allows. An empty group is
    * a health check: it asks whether the replica is ready.
    *
-   * @param mayLag whether the group may see keys whose expiry time has passed. If not, the caller has checked a single
-   *   read. Among several, one with such a key gets the status `crowded`, so its client sends it again, alone
+   * @param mayLag whether the group may see keys whose expiry time has passed. If not, and the group is a single read,
+   *   the caller has checked that it has no such key. Among several reads, one with such a key gets the status
+   *   `crowded`, so its client sends it again, alone
    */
   submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER, mayLag = true): void {
     const budget = this.#budget

@@ -86,7 +86,7 @@ class Baseline {
    */
   moved(offsetMs: number, nowMs: number): number {
     const differenceMs = this.#offsetMs === null ? Number.POSITIVE_INFINITY : offsetMs - this.#offsetMs
-    // The allowance of a long silence would hide a recent slew.
+    // The drift that a long silence permits would hide a recent slew, so at most {@link FRESH_MS} of it counts.
     const driftMs = DRIFT * Math.min(Math.max(nowMs - this.#atMs, 0), FRESH_MS)
     const excessMs = Math.max(Math.abs(differenceMs) - driftMs, 0)
     const isNoise = excessMs <= NOISE_MS
@@ -164,7 +164,7 @@ export class AgreedTime {
 
   /**
    * Like {@link now}, but while the time is unknown, an estimate that errs late: it allows for a slow clock and for
-   * suspensions. So it shows that a key is not due, and never that it is. Null if the time was never known.
+   * suspensions. So it can show that a key has not expired, but never that it has. Null if the time was never known.
    */
   latest(): number | null {
     const [timeMs, { atMs, aheadMs, ownMs }] = [this.now(), this.#last]
@@ -199,7 +199,10 @@ export class AgreedTime {
     return { timeKnown: timeMs === null ? 0 : 1, clockOffsetMs }
   }
 
-  /** See `WallClocks.heard`. */
+  /**
+   * Takes the clocks from a peer's heartbeat, as of its arrival and assuming that it took half the round trip: the
+   * peer's wall clock, in ms since 1970, and its monotonic clock.
+   */
   heard(row: number, wallMs: number, ownMs: number, roundTripMs: number): void {
     const nowMs = this.#options.clock.now()
     if (roundTripMs > MAX_TRIP_MS) return this.#heardLate(row, nowMs)
@@ -247,7 +250,6 @@ export class AgreedTime {
     if (before !== null) before.ownMs = null
   }
 
-  /** Discards all samples. */
   abandon(): void {
     this.#heard.fill(null)
     this.#measuredMs = this.knownUntilMs = Number.NEGATIVE_INFINITY

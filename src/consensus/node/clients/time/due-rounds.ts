@@ -8,20 +8,22 @@ import type { MemberParts, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
 
-/** If a member proposes nothing for this long although entries are due, the next member takes over its share. */
+/**
+ * If a member proposes nothing for this long although entries of its share are due, the next member takes them over.
+ */
 const GRACE_MS = 500
 
 /** The pause after a refusal, and after an iteration that has found nothing for this member. */
 const CHECK_MS = 10
 
 /**
- * After a round, the member pauses for this fraction of its duration, to leave CPU time for clients. A round that took
- * longer than the second constant was mostly waiting for the network or for a majority.
+ * After a round, which is one group of commands, the member pauses for this fraction of its duration, to leave CPU time
+ * for clients. A round that took longer than {@link MAX_BUSY_MS} was mostly waiting for the network or for a majority.
  */
 const REST = 0.8
 const MAX_BUSY_MS = 25
 
-/** The refusals of expiries that pass by themselves. After any other, the same keys would be refused for ever. */
+/** The refusals of a round of expiries that are temporary. After any other, the same keys would be refused for ever. */
 const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
 
 export interface DueRoundsParts extends Pick<MemberParts, 'notReady' | 'arm'> {
@@ -41,12 +43,13 @@ export interface Round {
 }
 
 /**
- * Proposes commands for the entries of one kind that are due in the state. Many may be due at once. So the members
- * partition them by hash, and each iterates over its share one round at a time, independently of the others. That
- * leaves capacity for clients, and more of it the busier the cluster is. The shares may overlap.
+ * Proposes commands for the entries of one kind that are due in the state, such as keys to expire or timers to fire.
+ * Many may be due at once. So the members partition them by hash, and each iterates over its share one round at a time,
+ * independently of the others. That leaves capacity for clients, and more of it the busier the cluster is. The shares
+ * may overlap.
  */
 export abstract class DueRounds<Entry> implements TurnPart {
-  /** The agreed time that had passed at the last check, in ms since 1970. */
+  /** The agreed time that had certainly passed at the last check, in ms since 1970. */
   protected passedMs = 0
   readonly #member: DueRoundsParts
   readonly #origin: 'due' | 'timers'
@@ -63,7 +66,7 @@ export abstract class DueRounds<Entry> implements TurnPart {
   /** Whether a round is in flight. */
   #isRunning = false
 
-  /** @param origin see `Proposals.submit` */
+  /** @param origin `due` for expiries, which run even in a read-only epoch; `timers` are limited like clients */
   constructor(member: DueRoundsParts, origin: 'due' | 'timers') {
     this.#member = member
     this.#origin = origin
@@ -149,7 +152,10 @@ export abstract class DueRounds<Entry> implements TurnPart {
     }
   }
 
-  /** Called before a batch of the member in `row` executes. Returns whether it has a round, possibly after expiries. */
+  /**
+   * Called before a batch of the member in `row` executes. Returns whether its first or second group is a round:
+   * expiries may precede one.
+   */
   executes(row: number, batch: Uint8Array): boolean {
     const group = this.#group
     for (let at = 0, left = 2; this.#isDue && left > 0 && at < batch.length; at = group.end, left--) {

@@ -12,7 +12,7 @@ import type { AgreedTime } from './agreed-time.ts'
 import type { DueRoundsParts } from './due-rounds.ts'
 import { DueRounds, type Round } from './due-rounds.ts'
 
-/** The number of commands per round. Clients briefly wait for a round. */
+/** The number of commands per round, which is one group of background expiries. Clients briefly wait for a round. */
 const ROUND = 200
 
 /**
@@ -44,7 +44,7 @@ export const NO_EXPIRIES: MachineExpiries = {
   before: () => [],
 }
 
-/** The agreed time that had passed at a monotonic time, both in ms. */
+/** `passedMs` is an agreed time that had certainly passed at the monotonic time `atMs`. */
 export interface KnownTime {
   readonly passedMs: number
   readonly atMs: number
@@ -63,7 +63,10 @@ export interface ExpiriesParts extends DueRoundsParts {
  * orders, so only a command can expire a key. If two members propose the same expiry, the second one has no effect.
  */
 export class Expiries extends DueRounds<Uint8Array> {
-  /** A group that is resent or carried into the next epoch must not find a key that was due when it arrived. */
+  /**
+   * The last known agreed time. While the time is unknown, it serves groups that are resent or come from the previous
+   * epoch: they must not find a key whose expiry time had passed when they arrived.
+   */
   lastKnown: KnownTime | null = null
   readonly #member: ExpiriesParts
   readonly #group = new GroupReader()
@@ -119,8 +122,8 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   /**
-   * Returns the check for the group that was passed to {@link before} last; null if it needs none, or lacks a time.
-   *
+   * Returns the check that runs before a group, and halts it if it would see a key whose expiry time has passed. Call
+   * {@link before} for the group first. Returns null if it needs no check, or the time is unknown.
    * @param isBlind commands that have not executed here may have made its keys due
    */
   checkFor(
@@ -132,7 +135,9 @@ export class Expiries extends DueRounds<Uint8Array> {
     if (seenEntries === 0) return null
     const passedMs = Math.floor(this.#beforeMs ?? this.#withExpired(this.#passedMs(isRepeated)))
     if (passedMs < 0) return null
-    // Known expiries are still ahead only if the clocks were set back. To follow them would expire keys early.
+    // A group with several keys follows the latest expiry time that has taken effect, so that it sees all keys of that
+    // time gone. That time is ahead of `passedMs` only if the clocks were set back; following it would then expire keys
+    // early.
     const follows = seenEntries > 1 && (this.#expiries.checks as ExpiryChecks).expiredUntilMs <= passedMs
     const expires = isBlind || (follows && this.#isDueInFlight(group, passedMs))
     return { passedMs, leadMs: follows ? this.#member.options.requestTimeoutMs : 0, isRepeated, expires }
@@ -169,7 +174,10 @@ export class Expiries extends DueRounds<Uint8Array> {
     return Math.max(Math.floor(passedMs - Math.floor(nowMs - sinceMs)), expiredMs)
   }
 
-  /** The time for the stamps of commands: the agreed time, or null. It is not behind the expiries that they get. */
+  /**
+   * The time with which commands are stamped: the agreed time, or null. It is never behind an expiry that has just
+   * taken effect.
+   */
   readonly stampTime = (): number | null => {
     const timeMs = this.#member.time.now()
     return timeMs === null ? null : this.#withExpired(timeMs)
@@ -182,7 +190,8 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   /**
-   * The time up to which others may have expired keys, in ms; 0 if no key has a TTL. See `AgreedTime.latest`.
+   * The time up to which other members may have expired keys, in ms; 0 if no key has a TTL. While the agreed time is
+   * unknown, it is an estimate that errs late.
    *
    * @param assumedMs stands in for the agreed time if that was never known
    */
@@ -238,7 +247,10 @@ export class Expiries extends DueRounds<Uint8Array> {
     return commands.length === 0 ? null : encodeGroup(commands)
   }
 
-  /** The time may be unknown because the clocks were set back. So its last value serves only the groups that had it. */
+  /**
+   * Returns the agreed time that has certainly passed. It may be unknown because the clocks were set back, so its last
+   * known value stands in only for repeated groups, which arrived while it was known.
+   */
   #passedMs(isRepeated: boolean): number {
     const { time } = this.#member
     const { clock, requestTimeoutMs } = this.#member.options

@@ -10,7 +10,10 @@ import type { TimeHold } from './time-hold.ts'
 /** The pause after which a query looks again, in ms, if this replica could not have its due keys expired. */
 const RETRY_MS = 10
 
-/** The first step of a scan waits this often for keys that only later steps would show. A round may be in flight. */
+/**
+ * The first step of a scan waits at most this often for the expiry of keys that only later steps would show. It needs
+ * more than one wait, because the expiries in flight may be those of another query.
+ */
 const WAITS_AHEAD = 2
 
 /** What a group keeps between its waits. */
@@ -18,20 +21,21 @@ interface Held {
   /** It keeps this agreed time, in ms, so that it ends although ever more keys become due. */
   readonly timeMs: number
   readonly waits: number
-  /** `Listings.expiredCount` when its last wait began. */
+  /** The number of keys that the machine had expired when the last wait began. */
   readonly expiredCount: number
 }
 
 interface ListingExpiriesParts extends Pick<DueRoundsParts, 'proposals' | 'notReady' | 'arm'> {
   readonly options: Pick<PartOptions, 'machine' | 'clock'>
   readonly expiries: Pick<Expiries, 'passedAt' | 'latestMs'>
-  /** A follower has none. */
+  /** Says whether a query must wait for the agreed time to be known. Only a member has it, not a follower. */
   readonly timeHold?: Pick<TimeHold, 'awaitsTime'>
 }
 
 /**
- * Keeps scans and pages from showing keys that were due when they began. To omit such a key would be wrong if a renewal
- * is in flight. So a query waits while its due keys are read through the log, which expires them first.
+ * Keeps scans and pages from showing keys that were due, which means past their expiry time, when they began. To omit
+ * such a key would be wrong if a renewal is in flight. So a query waits while its due keys are read through the log,
+ * which expires them first.
  *
  * In a busy cache, each step of a scan would find keys that have just become due, and take a round trip. So the later
  * steps use the time at which the latest scan began, and the first step expires the keys that they would find.
@@ -41,7 +45,7 @@ export class ListingExpiries {
   readonly #held = new WeakMap<ReadGroup, Held>()
   /** No scan that may continue on the local state has begun after this agreed time, in ms. */
   #scanMs = Number.POSITIVE_INFINITY
-  /** Resumes the groups that wait for the round in flight; null without one. */
+  /** The functions that resume the groups which wait for the expiries in flight; null if none are in flight. */
   #waiting: (() => void)[] | null = null
 
   constructor(member: ListingExpiriesParts) {
@@ -98,7 +102,7 @@ export class ListingExpiries {
     this.#waiting = waiting
     const finish = () => {
       this.#waiting = null
-      // The others have the next round, so a query with very many due keys does not starve them.
+      // The group that has proposed these expiries resumes last, so a query with very many due keys starves no other.
       for (const one of [...waiting, resume]) one()
     }
     if (this.#member.notReady !== null) return clock.after(RETRY_MS, finish)

@@ -10,13 +10,19 @@ import type { AgreedTime } from './agreed-time.ts'
 /** Requests wait for the agreed time for at most this long, and for at most half of the request timeout. */
 export const MAX_HOLD_MS = 1000
 
-/** The same for a key that seems to have expired. It covers the time in which the clocks settle after a jump. */
+/**
+ * Like {@link MAX_HOLD_MS}, for a key that seems to have expired. It covers the time in which the clocks settle after a
+ * jump.
+ */
 const MAX_DUE_HOLD_MS = 2000
 
 /** Requests that ask for the time are held or refused for this long after the first one that finds it unknown. */
 export const REFUSAL_MS = 5000
 
-/** Requests compare the state with the agreed time this often. A step of the clocks leaves it unknown for longer. */
+/**
+ * Requests check this often whether the times in the state are ahead of the agreed time. No case is missed, because a
+ * step of the clocks leaves the agreed time unknown for longer.
+ */
 const CHECK_MS = 100
 
 /** The memory overhead of a held request, in addition to its bytes. */
@@ -42,13 +48,12 @@ interface HeldRequest {
 /**
  * Holds the requests that ask for the agreed time while it is being measured. A replica can be ready before that: after
  * a start, a membership change, a reconnect or a long command, measuring takes up to three heartbeats. Other requests
- * pass them. The later ones of the same stream are deferred, like any whose predecessor is missing.
+ * pass them. Later requests that must stay in order behind a held one have no effect, and are sent again.
  *
  * After {@link MAX_HOLD_MS}, or if the time is unknown for another reason, these requests are refused with `clock`, and
  * clients retry on another replica: a command that finds out only while it executes that it needs the time would fail
  * permanently. If the time is still unknown after {@link REFUSAL_MS}, they proceed without it: most commands that ask
- * for it, such as `HSET` or the calls of JSON commands, never use it. The cycle restarts once the time has been
- * known.
+ * for it, such as `HSET` or the calls of JSON commands, never use it. The cycle restarts once the time has been known.
  *
  * A request for a key that seems to have expired waits too, whatever the reason, because only the agreed time can
  * expire the key. It is not refused: when the wait is over, it finds the key, unless another member has expired it.
@@ -133,7 +138,10 @@ export class TimeHold implements TurnPart {
     return this.#held.length > 0 ? 0 : Number.POSITIVE_INFINITY
   }
 
-  /** Between two pauses, the time may be known for less than the interval of {@link poll}. That ends a wait too. */
+  /**
+   * Ends a wait as soon as the time is known. Between two pauses of the process, it may be known too briefly for
+   * {@link poll} to notice.
+   */
   turned(nowMs: number): void {
     if (nowMs >= this.#member.time.knownUntilMs) return
     this.#sinceMs = null
@@ -192,8 +200,9 @@ export class TimeHold implements TurnPart {
 }
 
 /**
- * Stamps a copy of the group to find out: only the state machine knows its commands. That ends at the first request for
- * the time, because the machine might remember a substitute. The rest is validated when the group is submitted.
+ * Finds out whether a group needs the time by stamping a copy of it: only the state machine knows its commands.
+ * Stamping ends at the first request for the time, because the machine might remember a made-up one. The rest is
+ * validated when the group is submitted.
  */
 export function asksForTime(group: Uint8Array, machine: StateMachine): boolean {
   let asks = false

@@ -88,7 +88,7 @@ export interface WatchRequest {
   lacksRoom: boolean
 }
 
-/** A member, or a follower. */
+/** What watches use of their owner, which is a member or a follower. */
 export interface WatchesParts extends Pick<MemberParts, 'arm'> {
   readonly options: Pick<PartOptions, 'machine' | 'clock' | 'random' | 'memoryBudget'> & {
     /** Tells the other members that a client is watching. They call {@link Watches.keep}. A follower has none. */
@@ -131,7 +131,10 @@ export class Watches implements TurnPart {
   readonly #awake = new Set<WatchRequest>()
   /** The requests that had seen exactly what had executed here, and that no change has matched since. */
   readonly #asleep = new PrefixIndex<WatchRequest>()
-  /** The requests with the bound {@link CHECK_AGE_MS} whose check has not ended, oldest first. */
+  /**
+   * The requests with the bound {@link CHECK_AGE_MS}, oldest first. They wait until the state is known to have every
+   * write that was acknowledged before they arrived.
+   */
   readonly #checking = new Set<WatchRequest>()
   /** The instances that have executed here, cached for one log position. */
   #now: { readonly position: number; readonly executed: Executed } | null = null

@@ -48,7 +48,9 @@ export interface ProposerParts
     Pick<MemberParts, 'notReady'> {
   readonly options: Pick<PartOptions, 'machine' | 'clock' | 'startNonce' | 'requestTimeoutMs' | 'maxAllowances'> & {
     readonly shares: Pick<ClusterShares, 'linkBytes'>
-    /** The number of own unexecuted instances that are proposed without pacing: of free batches, and of held ones. */
+    /**
+     * The number of own unexecuted instances that are proposed without pacing. Free and held batches each have as many.
+     */
     readonly window?: number
   }
   readonly core: BatchQueueParts['core'] &

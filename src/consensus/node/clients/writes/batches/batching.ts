@@ -87,7 +87,9 @@ export class BatchBuilder {
     return prepareGroup(copy, options.machine, this.#keys, isStamped ? null : expiries.stampTime)
   }
 
-  /** Names a session that is opened here. The tail keeps clients from guessing the names of other sessions. */
+  /**
+   * Returns the parts of the name of a session that is opened here. The last keeps clients from guessing other names.
+   */
   #nextName(): NameParts {
     const { options, epoch, core, incarnations } = this.#member
     const { id: row, slot } = core

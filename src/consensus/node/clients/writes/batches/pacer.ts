@@ -5,8 +5,9 @@ import type { MemberParts, PartOptions } from '../../../base/turn-part.ts'
 const WIDE_WINDOWS = 4
 
 /**
- * The maximum number of own unexecuted instances on a LAN, of free batches and separately of held ones; further
- * commands wait for the next batch (protocol.md §6, bounded tails). Across regions, both share {@link WIDE_WINDOWS}.
+ * The maximum number of own unexecuted instances on a LAN; further commands wait for the next batch (protocol.md §6).
+ * There is one such window for held batches, which wait for other replicas, and one for the others, which are free.
+ * Across regions, both kinds share {@link WIDE_WINDOWS}.
  */
 export const WINDOW = 16
 

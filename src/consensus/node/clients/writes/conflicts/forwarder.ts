@@ -27,7 +27,7 @@ export interface ForwarderParts {
   readonly steering: Steering
   readonly sessions: Pick<SessionRegistry, 'ticks'>
   readonly frames: { add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void }
-  /** Returns the id of a chain that no replica has ever used. */
+  /** Returns an id that no replica has ever used, for a new sequence of forwarded batches. */
   newChain(): number
 }
 
