@@ -107,7 +107,7 @@ function completeDisk(given: Pick<Disk, 'journal'> & Partial<Disk>, options: Res
     space: EMPTY_VOLUME,
     pendingUpgrade: { read: () => null, write() {} },
     ...given,
-    // `Replica.open` stores the initial state before it assembles. That is asynchronous, so here it happens at the start.
+    // `Replica.open` stores the initial state first. That is asynchronous, so here it happens during the start.
     async openInitialState() {
       await storeInitialState(openInitialState, options.machine)
       return openInitialState()
