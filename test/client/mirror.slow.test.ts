@@ -61,7 +61,7 @@ test('collections and long strings have no value, and bytes that are not UTF-8 s
     for (const read of [() => bytes.get(one), () => [...bytes], () => bytes.keys()]) throws(read, 'malformed')
   }))
 
-test('in an outage it answers and ages, but with a bound it throws', () =>
+test('in an outage it keeps its copy and ages, but with a bound it throws', () =>
   withFar(async (db, cluster) => {
     await db.put('k', '1')
     const [plain, bounded] = [db.mirror('k'), db.mirror('k', { maxAgeMs: 600 })]

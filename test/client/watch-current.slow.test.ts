@@ -95,7 +95,7 @@ test('a replica of 0.8.0, which only reports its age, gives the same `current`',
   assert.equal(await afterWrite(cluster, () => cluster.replica(2).watch('k/', { present: true })), ['k/new'])
 })
 
-test('at a follower that is cut off, the keys arrive, and `current` waits until it is back, also after a resume', async () => {
+test('a follower that is cut off sends the keys, but `current` waits, and a resumed watch gets it', async () => {
   await using cluster = await testCluster({ machine, followers: 1 })
   const follower = cluster.replica(3)
   await cluster.replica(0).put('a', '')

@@ -22,8 +22,8 @@ import { socketUrl } from './urls.ts'
 
 /**
  * A replica's response to a group of commands. `results` is a view that is valid until the callback returns; read it
- * with `ResultReader`, which yields one result for each command. `token` is empty unless it was requested. `ageMs` is the
- * staleness of a stale read, or null if unknown.
+ * with `ResultReader`, which yields one result for each command. `token` is empty unless it was requested. `ageMs` is
+ * the staleness of a stale read, or null if unknown.
  */
 export type ConnectionResponse =
   | { readonly outcome: 'done'; readonly results: Uint8Array; readonly token: string; readonly ageMs: number | null }

@@ -21,7 +21,7 @@ type Copy = Map<string, readonly [key: Bytes, value: Bytes | null]>
 
 /**
  * A copy of the keys with a prefix in this process, which a watch keeps up to date. It never shows a part of a
- * transaction. Once it is {@link ready} it always answers, also in an outage, while it reloads, and after its end.
+ * transaction. Once it is {@link ready}, lookups work even in an outage, while it reloads, and after its end.
  *
  * A lookup throws a `CommandError`: `not_ready` before the mirror is ready or beyond `maxAgeMs`, and `bad_command` for
  * a key without the prefix. Those that return text throw an `EpaxosError` with code `malformed` if it is not UTF-8.

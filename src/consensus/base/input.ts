@@ -15,7 +15,7 @@ export function shownAddress(text: string): string {
   return `${shown(text)}${isBare ? '; an IPv6 address needs brackets, as in [::1]:7000' : ''}`
 }
 
-/** Returns the message for an option that is no number, such as `'5000'` or a `Temporal.Duration`. It names the type. */
+/** The message for an option that is no number, such as `'5000'` or a `Temporal.Duration`. It names the type. */
 export function notANumber(name: string, value: unknown): string {
   const tag = (value as { readonly [Symbol.toStringTag]?: string } | null)?.[Symbol.toStringTag]
   const type = value === null ? 'null' : typeof value === 'object' ? (tag ?? 'object') : typeof value

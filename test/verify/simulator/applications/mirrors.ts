@@ -33,8 +33,8 @@ interface Site {
 
 /**
  * Each member has a client with a mirror that uses only this member, one more client fails over, and each follower has
- * a mirror too. Whatever state its replica is in, a mirror has every write that was acknowledged before it began or more
- * than its age ago, shows no part of a transaction, and never goes back.
+ * a mirror too. Whatever state its replica is in, a mirror has every write that was acknowledged before it began or
+ * more than its age ago, shows no part of a transaction, and never goes back.
  */
 export class Mirrors implements Scenario {
   readonly #world: World
