@@ -263,7 +263,8 @@ export class Waiter {
   async #list(): Promise<Map<string, number>> {
     const { keys } = this.#options
     // In reverse, the page with a ticket is not older than that with its entry. If it lacks one, the waiter has left.
-    const values = new Map(await Array.fromAsync(this.#entries()))
+    const values = new Map<string, string>()
+    for await (const [name, value] of this.#entries()) values.set(name, value)
     const tickets = new Map<string, number>()
     for (const [id, ahead] of values) {
       const ticket = Number(values.get(keys.ticket(id).slice(keys.waiting('').length)) ?? 0)
