@@ -96,17 +96,6 @@ export class Operator {
     await this.check()
   }
 
-  /** Kills all members while the application writes. */
-  async killUnderLoad(): Promise<void> {
-    const application = await Application.start(this.cluster, this.#initial, this.acknowledged, this.features)
-    try {
-      await this.#until('writes before the kill', application.progress())
-      await Promise.all(this.cluster.ids.map((id) => this.cluster.stop(id, 'SIGKILL')))
-    } finally {
-      await application.stop()
-    }
-  }
-
   /** Fails unless all members have every acknowledged write, and the same state hash. */
   async check(): Promise<void> {
     const { cluster } = this
