@@ -1,9 +1,6 @@
 import { less } from './miscounts.ts'
 
-/**
- * Queued work below this amount never causes a refusal. Work is counted as the bytes of commands, plus a fixed amount
- * for each command.
- */
+/** Queued work below this never causes a refusal. Work is the bytes of commands, plus a fixed amount per command. */
 const FREE_WORK = 4 << 20
 
 /** The limit on proposed but unexecuted work: its initial, minimum and maximum value. */
@@ -84,10 +81,7 @@ export class Admission {
     return running < this.#limit && this.#gate(running === 0)
   }
 
-  /**
-   * Whether a new command must be refused. `oldestMs` is the arrival time of the oldest queued command, or `nowMs` if
-   * the queue is empty.
-   */
+  /** Whether a new command must be refused. `oldestMs` is when the oldest queued one arrived; `nowMs` if none is. */
   refuses(waitingWork: number, oldestMs: number, nowMs: number): boolean {
     if (nowMs - oldestMs > this.maxWaitMs) return true
     if (waitingWork <= FREE_WORK) return false

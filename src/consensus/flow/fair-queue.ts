@@ -29,9 +29,7 @@ export class Contender {
   hasDeadline = false
   /** Whether none of its commands has a known cost yet, so that those of other new connections predict it. */
   isNewcomer = true
-  /**
-   * The predicted work of all its waiting input; and that of one command, beyond what its size and a fixed cost give.
-   */
+  /** The predicted work of all its waiting input; and that of one command, beyond its size and the fixed cost. */
   inputWork = 0
   extraWork = 0
   /** The factor by which {@link inputWork} exceeds an estimate from only the size and the number of the commands. */
@@ -138,7 +136,7 @@ export class FairQueue {
     this.#isOverdueNext = !this.#isOverdueNext
   }
 
-  /** Commands that the port serves by itself never reach the replica, so a quantum is charged in advance. */
+  /** Charges a quantum in advance, because commands that the port serves by itself never reach the replica. */
   chargeQuantum(contender: Contender, reason: Reason | null, work: number): void {
     contender.finish += LIGHT_WORK
     contender.reason = reason

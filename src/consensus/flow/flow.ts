@@ -77,10 +77,7 @@ export class Flow {
     this.#kind = kind
   }
 
-  /**
-   * Says whether the port refuses input that has waited for too long. If so, `onQuantum` is then called with 0 work,
-   * which is not charged.
-   */
+  /** Sets whether the port refuses input that has waited too long. `onQuantum` then gets 0 work, and no charge. */
   setDeadline(hasDeadline: boolean): void {
     this.#contender.hasDeadline = hasDeadline
   }
@@ -127,7 +124,6 @@ export class Flow {
     return this.#scheduler.lightQuantumWork
   }
 
-  /** Gives up the place in the queue, if the connection has one. */
   cancel(): void {
     this.#scheduler.cancel(this.#contender)
   }

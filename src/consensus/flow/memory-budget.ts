@@ -34,7 +34,6 @@ export interface MemoryBudgetOptions {
   readonly clock: LoopClock
 }
 
-/** What the budget needs of the queue of writes. */
 export interface WriteQueue {
   readonly pipelineRoom: PipelineRoom
   readonly writeRoom: WriteRoom
@@ -46,7 +45,6 @@ export const NO_QUEUE: WriteQueue = {
   writeRoom: { bytes: Number.POSITIVE_INFINITY, flightMs: 0 },
 }
 
-/** What the budget needs of a client's connection. */
 export interface BudgetClient {
   /** What the idle connection needs beyond {@link CONNECTION_BYTES}, such as {@link TLS_BYTES}. */
   readonly extraBytes: number
@@ -108,7 +106,6 @@ export class Account {
     this.flow = new Flow(budget.scheduler)
   }
 
-  /** Whether a call of {@link reserve} waits. */
   get isWaiting(): boolean {
     return this.wanted !== null || this.#budget.uploads.waiting.has(this)
   }
@@ -130,7 +127,6 @@ export class Account {
     this.release(0)
   }
 
-  /** Withdraws the waiting reservation, if there is one. */
   cancel(): void {
     this.#budget.cancel(this)
   }

@@ -93,7 +93,6 @@ export class Scheduler {
     this.#accepts = new AcceptPriority(clock, BEFORE_HEAVY_INPUT)
   }
 
-  /** The number of connections that wait for a quantum. */
   get waiting(): number {
     return this.#queue.waiting.size
   }

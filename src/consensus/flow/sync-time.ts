@@ -1,6 +1,4 @@
-/**
- * A flight is the time from the proposal of a batch to its execution. This is the weight of the latest in the average.
- */
+/** The weight of the latest flight in the average. A flight is the time from a batch's proposal to its execution. */
 const WEIGHT = 1 / 32
 
 /** With a window of the right size, the event loop is idle for about this fraction of the time of the syncs. */

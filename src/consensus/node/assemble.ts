@@ -247,10 +247,7 @@ function identityOf({ options, self, disk, platform }: RunnerParts): Identity {
   return { ...own, ...(origin !== null && { origin }) }
 }
 
-/**
- * Rejects with an `EpaxosError` with code `configuration` if the certificate is not valid for this replica, or if it
- * needs one.
- */
+/** Rejects with code `configuration` if the certificate is not valid for this replica, or a needed one is missing. */
 async function securityOf(options: ResolvedOptions, self: LocalNode, disk: Disk | null): Promise<Security> {
   const { tls, secret, listen, logger } = options
   const credentials = tls === null ? null : await Credentials.open(tls, self.address.host)

@@ -67,10 +67,7 @@ interface Call extends Pick<CallOptions, 'read'> {
 /** Submits the calls of an embedding application, and retries those that certainly have not run. */
 export class CallQueue {
   readonly #options: CallQueueOptions
-  /**
-   * Counts the replica's copies of the submitted calls against its memory budget. The waiting ones are the
-   * application's own memory.
-   */
+  /** Counts the replica's copies of submitted calls against its budget. Waiting calls are the application's memory. */
   readonly #account: Account
   readonly #holds: WriteHolds
   #calls = 0

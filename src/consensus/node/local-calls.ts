@@ -56,9 +56,7 @@ type LocalCallsOptions = CallQueueOptions & { readonly replica: Requests }
 /** The promise API for an application that embeds a replica: each call submits one command and returns its result. */
 export class LocalCalls {
   readonly #options: LocalCallsOptions
-  /**
-   * The queues are created by the first call, so that a replica without local calls opens no memory accounts for them.
-   */
+  /** Created by the first call, so that a replica without local calls opens no memory accounts for them. */
   #queues: Readonly<Record<'writes' | 'reads', CallQueue>> | null = null
   readonly #order = new ReadOrder()
 
@@ -127,10 +125,7 @@ export class LocalCalls {
   }
 }
 
-/**
- * Returns the entry for the requests from this process: the replica, behind the state machine's `check` of each
- * request, if it has one.
- */
+/** The entry for requests from this process: the replica, behind the state machine's `check`, if it has one. */
 export function localEntry(replica: Requests, check: RequestCheck | null): Pick<Requests, 'submit' | 'read'> {
   const { follower } = replica
   if (check === null && follower === undefined) return replica

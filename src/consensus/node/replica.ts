@@ -41,7 +41,6 @@ import {
 import type { ReplicaOptions, ResolvedOptions } from './options.ts'
 import type { AnyMachine, IfWatchable } from './support.ts'
 
-/** The polling interval of {@link Replica.ready}. */
 const READY_POLL_MS = 10
 
 /** How long {@link Replica.ready} waits before it warns, and the minimum interval between warnings. */

@@ -75,7 +75,6 @@ export async function assertOwnMachine({ id, address, members }: LocalNode): Pro
   }
 }
 
-/** Whether the host is a local address, that is, whether a socket can be bound to it. */
 async function isHere(host: string): Promise<boolean> {
   const server = createServer()
   try {
@@ -88,7 +87,6 @@ async function isHere(host: string): Promise<boolean> {
   }
 }
 
-/** Returns the identity as log fields. */
 export function logFieldsOf({ members, id, address }: LocalNode): object {
   const addresses = members === null ? [] : [...addressesOf(members).values()]
   return { id, address: formatAddress(address), epoch: members?.epoch, members: addresses }

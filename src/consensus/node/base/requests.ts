@@ -43,10 +43,7 @@ export type GroupResponse =
        * the client's later reads that are in flight may be out of order.
        */
       readonly precedesLaterReads?: boolean
-      /**
-       * For a watch: the age of the local state ({@link Progress.ageMs}) if no further change is known, and otherwise
-       * null.
-       */
+      /** For a watch: the {@link Progress.ageMs} of the state if no further change is known, and otherwise null. */
       readonly ageMs?: number | null
     }
   | {
@@ -63,9 +60,7 @@ export type GroupResponse =
       readonly onSettled?: (listener: Respond) => void
       /** The outcome is unknown, but the group has either executed on other replicas or never will. */
       readonly isSettled?: boolean
-      /**
-       * The group has waited for too long. A port may resend only the writes that arrived at or after this time, in ms.
-       */
+      /** The group has waited too long. A port may resend only the writes that arrived at or after this time, in ms. */
       readonly lateMs?: number
     }
 
@@ -109,22 +104,18 @@ export interface Requester {
    * built once the account is closed.
    */
   readonly account?: Account
-  /**
-   * Whether the port undoes the group if the client gets no results, as for a pop. It may then time out like a read.
-   */
+  /** Whether the port undoes the group if the client gets no results, as for a pop. It may then time out like reads. */
   readonly putsBack?: boolean
   /** When the group arrived, in ms, if it may have waited in the port or is sent again. By default it is new. */
   readonly arrivedMs?: number | undefined
   /**
-   * Who waits for the group, if not a remote client . The embedding `application` cannot fail over, so it keeps waiting
+   * Who waits for the group, if not a remote client. The embedding `application` cannot fail over, so it keeps waiting
    * while the replica is cut off. What the `replica` itself sends is never withdrawn.
    */
   readonly origin?: 'application' | 'replica'
   /** Whether a group that may write is refused with `bad_command`. By default it goes through the log. */
   readonly onlyReads?: boolean
-  /**
-   * For a read with a staleness bound that the local state cannot serve: whether it is `ordered`, not `linearizable`.
-   */
+  /** Whether a read is `ordered`, instead of `linearizable`, if the local state is too old for its staleness bound. */
   readonly isOrdered?: boolean
   /**
    * Lets the client write into the reserve above the memory limit. The replica records in `owedBytes`, initially 0, how
@@ -136,9 +127,7 @@ export interface Requester {
    * the group is not ordered against others in flight.
    */
   readonly stream?: StreamPlace | undefined
-  /**
-   * Once `aborted` is true, the client is gone. If the group then stops at a limit, its remaining commands are dropped.
-   */
+  /** Once `aborted` is true, the client is gone. If the group then stops at a limit, its other commands are dropped. */
   readonly signal?: { readonly aborted: boolean }
   /**
    * Receives the diagnostics that each command reports, at its index in the group, before the response. A command that
@@ -169,7 +158,6 @@ export interface Login {
 
 export const ANONYMOUS: Login = { id: {} }
 
-/** What the ports must know about a follower. */
 export interface FollowerPort {
   /** The client URL of the member that it follows; null if there is none. */
   readonly source: string | null
@@ -177,7 +165,7 @@ export interface FollowerPort {
   readonly notReadable: NotReady | null
   /** Whether the members need no authentication. */
   readonly isOpen: boolean
-  /** Set by the ports while no credentials exist that they would accept: see {@link ONLY_USERS}. */
+  /** Set by the ports while no credentials exist that they would accept, as {@link ONLY_USERS} explains. */
   admitsNoClient: boolean
   /** The login of the application that embeds the follower. */
   readonly ownLogin: Login
@@ -270,7 +258,6 @@ export type ReadMode = NamedMode | number
 /** The staleness bound of `local` reads. It exceeds the age that the state of an idle, healthy replica reaches. */
 export const MAX_LOCAL_AGE_MS = 2000
 
-/** An instance, with the epoch to which its row and slot refer. */
 export interface EpochInstance extends InstanceId {
   readonly epoch: number
 }
@@ -467,10 +454,7 @@ export interface Requests {
    * {@link Members.leaving} changes. Servers push a new array to all clients.
    */
   readonly clientUrls: readonly string[]
-  /**
-   * Null if the replica accepts requests; otherwise the reason. A replica that is not ready serves only `stale` and
-   * `min` reads.
-   */
+  /** Why the replica is not ready; null if it is. One that is not ready serves only `stale` and `min` reads. */
   readonly notReady: NotReady | null
   /**
    * Whether the replica is not ready because the cluster is changing its epoch, so that failing over would not help,
@@ -579,7 +563,7 @@ export interface Service extends Requests {
   isMachineClosed: boolean
   /** Whether this replica was removed from the cluster, and runs only until the others no longer need its state. */
   readonly isLeaving: boolean
-  /** Releases what it has opened if it rejects. */
+  /** If it rejects, it has released what it had opened. */
   start(): Promise<void>
   readStale(command: Uint8Array): Uint8Array
   /** @param isRunning whether the replica has neither failed nor begun to close */

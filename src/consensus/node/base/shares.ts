@@ -28,9 +28,7 @@ export class ClusterShares implements Shares {
     this.#update()
   }
 
-  /**
-   * The smallest share for the journal, in MiB. It is computed on each call, because the own one grows with the disk.
-   */
+  /** The smallest share for the journal. It is computed on each call, because the own share grows with the disk. */
   get journalMib(): number {
     return Math.min(this.own.journalMib || Number.POSITIVE_INFINITY, this.#peerJournalMib)
   }
@@ -50,10 +48,7 @@ export class ClusterShares implements Shares {
     return this.peerBytes / 4
   }
 
-  /**
-   * The memory for notices, which are broadcasts outside the log, that a peer may still lack. What they take is
-   * deducted from {@link batchBytes}.
-   */
+  /** The memory for notices (broadcasts outside the log) that a peer may lack. Its use reduces {@link batchBytes}. */
   get noticeBytes(): number {
     return Math.min(Math.max(this.batchBytes / 2, MIN_RETAINED_NOTICE_BYTES), MAX_RETAINED_NOTICE_BYTES)
   }

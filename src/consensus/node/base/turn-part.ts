@@ -27,10 +27,7 @@ export interface TurnPart {
   readonly hasWork?: boolean
   /** Passes batched input to the core. Called in each turn, repeatedly while the core produces effects. */
   turn?(nowMs: number): void
-  /**
-   * Called at the end of each turn, and every 25 ms while something is pending. Responses produced here are sent in
-   * this turn.
-   */
+  /** Called after each turn, and every 25 ms while something is pending. Its responses are sent in the same turn. */
   turned?(nowMs: number): void
   /** Does a few ms of background work at the end of a turn, after everything has been sent. */
   background?(): void
@@ -72,7 +69,6 @@ export interface MemberParts {
   readonly executor: Executor
   /** Null if the member is ready to serve clients; otherwise the reason. It is computed on each access. */
   readonly notReady: NotReady | null
-  /** Schedules a turn. */
   arm(): void
   /** Stops the replica with a fatal error. */
   fail(error: Error): void

@@ -29,7 +29,6 @@ const RECONNECT_MS = 500
 const NOT_YET_MS = 500
 const REFUSED_MS = 10_000
 
-/** The interval between progress log lines. */
 const LOG_INTERVAL_MS = 5000
 
 interface FetchProgress {
@@ -74,10 +73,7 @@ export class CheckpointFetcher {
   #row = -1
   #lastRow = -1
   #receiver: CheckpointReceiver | null = null
-  /**
-   * Chunks that wait for the disk or for an earlier chunk, by number. Chunk 0 is the seal, which describes the
-   * checkpoint and is sent first.
-   */
+  /** Chunks that wait for the disk or for an earlier chunk, by number. Chunk 0, the seal, describes the checkpoint. */
   readonly #unwritten = new Map<number, Uint8Array>()
   /** The number after that of the last chunk that was requested. */
   #asked = 0

@@ -5,10 +5,7 @@ import type { CheckpointHeader, CheckpointReader, CheckpointStore } from '../../
 import type { Logger } from '../base/logger.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 
-/**
- * How many checkpoints are pinned: kept open for peers that fetch them, even if newer ones exist. Each takes disk
- * space.
- */
+/** How many checkpoints are pinned: kept open for peers that fetch them, despite newer ones. Each takes disk space. */
 const MAX_PINNED = 2
 
 /** A checkpoint is unpinned after this long without a request. */
@@ -65,9 +62,7 @@ export class CheckpointSender implements TurnPart {
     return this.busy || this.#pinned.size > 0
   }
 
-  /**
-   * Handles a peer's request for chunks. `needed` is the set of executed instances that the checkpoint must contain.
-   */
+  /** Handles a peer's request for chunks. `needed` is the executed instances that the checkpoint must contain. */
   receive(row: number, ask: CheckpointAsk, needed: Executed, nowMs: number): void {
     if (ask.epoch !== this.#options.epoch) return
     const reader = this.#attempt(() => this.#readerFor(ask, needed, nowMs))

@@ -28,7 +28,7 @@ import { CHECKPOINT_LIMITS, headerOf, type Piece, slicesOf } from './write-check
 const MIN_EXECUTION_MS = 10_000
 const BYTES_PER_EXECUTION_MS = 8 << 10
 
-/** For a machine with incremental snapshots, a checkpoint is also due after one instance per this much of the last. */
+/** With incremental snapshots, a checkpoint is also due after one instance per this many bytes of the previous one. */
 const BYTES_PER_INSTANCE = 1 << 10
 
 /**
@@ -38,7 +38,6 @@ const BYTES_PER_INSTANCE = 1 << 10
  */
 const LARGE_VALUES = { growth: 3, bytesPerCommand: 32 << 10, bytesPerMs: 128 << 10 }
 
-/** The retry delay after a failed checkpoint. */
 const RETRY_MS = 10_000
 
 /** The interval between warnings about a checkpoint that does not fit on the disk. It starts as soon as it fits. */
@@ -60,7 +59,6 @@ interface CheckpointerParts extends JournalShareParts, BackupBarrierParts {
 
 /** The counters of this replica at the time a checkpoint started. */
 interface Point {
-  /** Bytes appended to the journal. */
   readonly bytes: number
   readonly instances: number
   readonly commands: number
@@ -107,9 +105,7 @@ export class Checkpointer implements TurnPart {
   #lastLiveBytes = 0
   /** A restart does not need the journal up to this value. */
   #number = 0
-  /**
-   * The newest checkpoint omits the machine's state. Until one has it, a restart needs the previous epoch's journal.
-   */
+  /** The newest checkpoint omits the machine's state. Until one has it, a restart needs the last epoch's journal. */
   #lacksState = false
   #retryMs = 0
   /**
@@ -120,7 +116,6 @@ export class Checkpointer implements TurnPart {
   #noSpaceReportMs = 0
   /** A checkpoint may be due or is in progress, so turns must call this part. */
   hasWork = true
-  /** Whether a call of {@link repair} is in progress. */
   #isRepairing = false
   /** A checkpoint is due, and all records have been flushed to the journal in this turn, so that it can start. */
   #flushed = false

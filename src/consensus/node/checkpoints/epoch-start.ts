@@ -17,7 +17,6 @@ export interface EpochStart {
   readonly previous: Membership
 }
 
-/** The layout is the cluster id, and then both memberships, each after a `u32` with its size. */
 export function encodeEpochStart({ clusterId, members, previous }: EpochStart): Uint8Array {
   const parts = [encodeMembership(members), encodeMembership(previous)]
   const sizes = parts.map(({ length }) => {
@@ -98,7 +97,6 @@ export function peersIn(start: EpochStart, id: number): ReadonlyMap<number, stri
   return peers
 }
 
-/** The members of the previous epoch that are not members of this one. */
 function removedMembers({ members, previous }: EpochStart): MemberInfo[] {
   return previous.members.filter(({ id }) => rowOf(members, id) < 0)
 }

@@ -7,10 +7,7 @@ import type { Checkpointer } from './checkpointer.ts'
 /** How often a replica that is in no cluster checks its files. A member does so with each check of its disk space. */
 const LEARNER_CHECK_MS = 1000
 
-/**
- * The replica stops after this many failed checkpoints. The count restarts at each deletion, which may be what made a
- * checkpoint fail.
- */
+/** The replica stops after this many failed checkpoints. A deletion restarts the count, since it may be the cause. */
 const MAX_FAILURES = 3
 
 /**

@@ -44,8 +44,7 @@ export class JournalTrimmer {
     const { core, journal, share, limits } = this.#options
     this.nextMs = nowMs + TRIM_MS
     this.owedFrom = core.oldestOwedValue
-    // A snapshot in progress may read batches back from the journal, even if they have executed everywhere since it
-    // began.
+    // A snapshot in progress may read batches from the journal, even if they have executed everywhere since it began.
     const neededFrom = core.openSnapshots > 0 ? this.#trimmedTo + 1 : share.neededByLearner
     const upTo = Math.min(number, this.owedFrom - 1, neededFrom - 1)
     if (upTo > this.#trimmedTo) journal.trim(upTo + 1)

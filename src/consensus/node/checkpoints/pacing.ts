@@ -18,17 +18,13 @@ const RETAINED_PER_WRITTEN = 1 / 8
 /** From this {@link CheckpointPacing.pressure} on, the checkpoint is written at full speed. */
 const UNTHROTTLED_FROM = 1 / 8
 
-/**
- * A turn normally writes one slice. After a long command, it writes one for each turn that the command has displaced,
- * up to this many.
- */
+/** After a long command, a turn writes one slice for each turn that the command has displaced, up to this many. */
 const MAX_MERGED_SLICES = 64
 
 /** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Longer pauses take several. */
 const MAX_TIMER_MS = 500
 
 interface PacingOptions extends Pick<PartOptions, 'clock'> {
-  /** Schedules a turn. */
   readonly arm: () => void
   readonly limits: CheckpointLimits
   readonly writer: Pick<CheckpointWriter, 'bytes'>

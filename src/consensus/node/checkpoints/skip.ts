@@ -20,7 +20,6 @@ export function parseSkip(skip: unknown): ReadonlySet<string> {
 }
 
 interface BeforeReplay {
-  /** The path of the data directory. */
   readonly directory: string
   readonly members: Membership
   /** The core, restored from the checkpoint. */

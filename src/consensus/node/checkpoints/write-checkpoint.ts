@@ -25,13 +25,10 @@ const SLICE_MS = 5
 
 /** What a checkpoint holds: its sections, in this order. */
 export interface Contents {
-  /** The cluster version of the epoch. */
   readonly clusterVersion: ClusterVersion
   /** How the epoch began; null for epoch 0. */
   readonly start: EpochStart | null
-  /**
-   * The records by which each member's data directory and its restarts are recognized; null if `seal` supplies them.
-   */
+  /** The records that identify each member's data directory and its restarts; null if `seal` supplies them. */
   readonly members: readonly MemberRecord[] | null
   readonly core: Pick<CoreSnapshot, 'head' | 'parts' | 'release'>
   /**

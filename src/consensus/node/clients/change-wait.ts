@@ -4,9 +4,7 @@ import type { Listeners } from '../base/listeners.ts'
 import type { NotReady } from '../base/not-ready.ts'
 import { OUTAGE_SILENCE_MS, type Resume } from '../base/requests.ts'
 
-/**
- * Requests wait until a change of epoch has lasted this long, in ms, or half of the request timeout if that is less.
- */
+/** Requests wait until a change of epoch has lasted this long, or half of the request timeout if that is less. */
 const MAX_WAIT_MS = 1000
 
 /** How often the waiters are checked for an expired limit or a client that has left, in ms. */

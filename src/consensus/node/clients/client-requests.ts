@@ -60,7 +60,6 @@ export interface ServingParts {
   readonly clusterId: string | null
   /** While the disk is full, the member is suspended, and serves only stale reads. */
   readonly state: { readonly isSuspended: boolean }
-  /** Schedules a turn. */
   arm(): void
   /** Returns an id that no replica has used before, for a stream that orders the groups of one client. */
   newChain(): number

@@ -25,7 +25,6 @@ import type { ListingExpiries } from './time/listing-expiries.ts'
 import { asksForTime } from './time/time-hold.ts'
 import type { Proposals } from './writes/proposals.ts'
 
-/** What the routes use of their owner, which is a member or a follower. */
 export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
   readonly expiries: Pick<
     Expiries,

@@ -13,9 +13,7 @@ import { withRepeats } from './reads/repeats.ts'
  */
 export abstract class RequestEntry {
   readonly responses = new ResponseMetrics()
-  /**
-   * Whether a read of the state machine may ask to be repeated through the log, because it has found expired entries.
-   */
+  /** Whether a read that has found expired entries may ask to be repeated through the log. */
   protected repeatsReads = false
 
   /** Takes a group, and calls `respond` once. A write has the mode `log`. `min` is the token of a `min` read. */

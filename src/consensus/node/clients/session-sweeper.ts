@@ -44,10 +44,7 @@ const GENERATION_MS = 5000
 class SweepTrigger {
   /** The minimum usage since the last sweep. */
   #min: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
-  /**
-   * Whether the sessions were full after the last sweep; and whether after both of the last two, so that sweeps are
-   * futile.
-   */
+  /** Whether the sessions were full after the last sweep; and after both of the last two, which makes sweeps futile. */
   #stayedFull = false
   #isFutile = false
 

@@ -219,9 +219,7 @@ export class EpochLinks {
     }
   }
 
-  /**
-   * Passes a message about a checkpoint, a join or an upgrade to the part that handles it. It may come from any epoch.
-   */
+  /** Passes a message of any epoch about a checkpoint, a join or an upgrade to the part that handles it. */
   heard(from: number, message: CheckpointMessage | LogMessage | VersionRequired): void {
     const { reconfiguration, upgrade } = this.#options
     const { identity, joining } = this.#node

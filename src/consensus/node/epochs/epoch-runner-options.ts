@@ -27,9 +27,7 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly epochStart: EpochStart | null
   /** A transport that is not started yet, created with this identity and the addresses of the peers in that epoch. */
   readonly transport: Transport
-  /**
-   * Records the cluster version that a binary must support to open the data directory; absent for durability "memory".
-   */
+  /** Records the cluster version that a binary must support to open the directory; absent for durability "memory". */
   readonly needs?: RequiredVersion
   /** The files that the next start needs; not watched if absent. */
   readonly files?: RequiredFiles
@@ -37,9 +35,7 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly commandLimits: CommandLimits
   /** Whether a rare write may exceed the limit on the work of one command. */
   readonly workCredit: boolean
-  /**
-   * How much of its memory and disk this replica has for the backlog and the links, for sessions, and for the journal.
-   */
+  /** The memory and disk space of this replica for the backlog and the links, for sessions, and for the journal. */
   readonly ownShares: Shares
   /** The delay of an automatic upgrade after all members support a newer version. */
   readonly upgradeAfterMs: number
@@ -49,9 +45,7 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly makeEngine: (members: Membership) => Promise<Engine>
 }
 
-/**
- * Derives the nonce by which peers recognize a start. Each epoch and each bootstrap attempt counts as a separate start.
- */
+/** Derives the nonce by which peers recognize a start. Each epoch and each bootstrap attempt counts as a start. */
 export function nonceOf({ startNonce }: EpochRunnerOptions, of: number | string): Uint8Array {
   const hash = createHash('sha256').update(startNonce).update(`${of}`).digest()
   return Uint8Array.from(hash.subarray(0, START_NONCE_BYTES))

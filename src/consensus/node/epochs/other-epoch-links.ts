@@ -169,8 +169,7 @@ export class OtherEpochLinks {
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)
-      // A replica whose state differs from that of a majority sends no checkpoint: a copy would support the wrong
-      // state.
+      // A replica whose state differs from a majority's sends no checkpoint: a copy would support the wrong state.
       if (this.#options.node.member?.core.isOutvoted) return
       this.#sender.receive(from, message, NOTHING, this.#options.clock.now())
       this.#startPolling()

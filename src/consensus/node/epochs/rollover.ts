@@ -104,10 +104,7 @@ export class EpochRollover {
     this.#fetches.set(peer, { chunk, sinceMs, atMs: nowMs })
   }
 
-  /**
-   * Called when a new epoch has started. Forgets the fetches, so that a peer whose fetch had stalled is waited for
-   * again.
-   */
+  /** Called when a new epoch starts. Forgets the fetches, so that a peer whose fetch had stalled is awaited again. */
   begin(): void {
     this.#fetches.clear()
   }

@@ -59,7 +59,6 @@ const NOTHING = new Uint8Array(0)
 
 const ENDED = new EpaxosError(ErrorCode.notReady, 'the stream of this follower has ended')
 
-/** The parts of a member that the feed uses in one epoch. */
 export interface FeedingMember {
   readonly options: {
     readonly identity: { readonly cluster: string; readonly members: Membership }

@@ -45,9 +45,7 @@ export class FollowerStream {
     this.checkpoint = checkpoint
   }
 
-  /**
-   * Keeps a request until there is a piece for it. Throws an `EpaxosError` with code `busy` if too many are waiting.
-   */
+  /** Keeps a request until there is a piece for it. Throws an `EpaxosError` with code `busy` if too many wait. */
   addCredit(respond: Respond, sentMs: number, arrivedMs: number): void {
     if (this.#credits.length >= MAX_CREDITS) throw new EpaxosError(ErrorCode.busy, 'too many requests of a follower')
     this.#credits.push(respond)

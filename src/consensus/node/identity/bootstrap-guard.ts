@@ -138,9 +138,7 @@ export class BootstrapGuard {
     }
   }
 
-  /**
-   * The not-ready reason, with its remedy; null if no member is known to dial this replica and it does not bootstrap.
-   */
+  /** The not-ready reason and its remedy; null if no member is known to dial this replica and it does not bootstrap. */
   get reason(): string | null {
     const { initialMember, address } = this.#options
     const diallers = [...this.#diallers.values()].filter((one) => this.#isSure(one) && this.#isHere(one))

@@ -52,9 +52,7 @@ export class Handshakes implements TurnPart {
     return this.#member.incarnations.handshakeState
   }
 
-  /**
-   * Decides whether to admit a peer. If this replica has `dialled`, the peer has welcomed it, so its refusal is over.
-   */
+  /** Decides whether to admit a peer. If this replica has `dialled`, the peer has welcomed it, which ends a refusal. */
   async admit(peer: number, claim: Claim, dialled: boolean): Promise<Verdict> {
     if (dialled) for (const refusals of [this.#refusals, this.#others]) refusals.welcomed(peer)
     return this.#member.incarnations.admit(peer, claim, dialled)
@@ -172,7 +170,6 @@ export class Refusals {
     return `replicas ${peers} refused this replica, which must not vote with its id: ${meaning}`
   }
 
-  /** Describes which peers refuse this replica and why; empty if none does. */
   describe(nameOf: (peer: number) => string): string {
     if (this.#latest.size === 0) return ''
     const each = [...this.#latest].sort(([a], [b]) => a - b)

@@ -7,9 +7,7 @@ import { isLearner } from '../../transport/handshake-rules.ts'
 import type { Claim, HandshakeState, MemberIdentity, Refusal, Verdict } from '../../transport/transport.ts'
 import type { PartOptions } from '../base/turn-part.ts'
 
-/**
- * What this class needs of its member. A removed replica and an offline restore use it without a transport or a core.
- */
+/** What this class needs of its member. A removed replica and an offline restore have no transport and no core. */
 interface IncarnationsParts {
   readonly options: Pick<PartOptions, 'startNonce'> & {
     readonly identity: Pick<MemberIdentity, 'id' | 'members' | 'incarnation' | 'origin'>
@@ -304,9 +302,7 @@ function isSame(a: Uint8Array | undefined, b: Uint8Array): boolean {
   return a !== undefined && a.length === b.length && a.every((byte, i) => byte === b[i])
 }
 
-/**
- * Whether the claim lists this earlier start of its directory. True if its list of starts does not reach so far back.
- */
+/** Whether the claim lists this earlier start of its directory. True if its list does not reach so far back. */
 function mayFollow(earlier: Start, claim: Claim): boolean {
   const at = (claim.start.number - earlier.number - 1) * EARLIER_START_BYTES
   const named = claim.earlier.subarray(at, at + EARLIER_START_BYTES)

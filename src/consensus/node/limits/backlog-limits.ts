@@ -6,10 +6,7 @@ import type { WriteLimits } from './write-limits.ts'
 /** The memory of an instance that has not executed, without its batch and its keys. */
 const OPEN_INSTANCE_BYTES = 512
 
-/**
- * With a member down, the epoch rolls over once the backlog takes this fraction of its share of the memory, so that no
- * client has to wait.
- */
+/** With a member down, the epoch rolls over when the backlog fills this part of its share, so that no client waits. */
 const ROLLOVER = 3 / 4
 
 /** An excess of memory throttles writes only after this long. If all members keep up, it is truncated sooner. */

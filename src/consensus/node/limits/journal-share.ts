@@ -49,10 +49,7 @@ export interface JournalShareParts extends MemberParts {
  * if such a needed member only drains its clients before a shutdown, that stops all writes too.
  */
 export class JournalShare {
-  /**
-   * The rows of the members that are behind by {@link BEHIND_MS}. Time decides that, because a lag of few instances can
-   * still be many bytes.
-   */
+  /** The rows of the members that are {@link BEHIND_MS} behind. Time decides, as few instances can be many bytes. */
   behindInTime: readonly number[] = []
   isThrottled = false
   readonly #member: JournalShareParts

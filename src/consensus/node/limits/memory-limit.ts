@@ -23,8 +23,8 @@ const FULL = 1 / 100
 const RECOVERED = 1 / 20
 
 /**
- * A member's disk is undersized if the data exceed the limit that follows from its size. While the quorum needs that
- * member, the data may grow to this multiple of its limit, which is a fifth of its volume.
+ * While the quorum needs a member with an undersized disk, the data may grow to this multiple of its limit, which is a
+ * fifth of its volume.
  */
 const STRETCH = 8 / 5
 
@@ -49,9 +49,7 @@ export interface MemoryLimitOptions {
  * fit there. But the disk must not fill up while no majority is up without its member.
  */
 export class MemoryLimit implements TurnPart {
-  /**
-   * The limits that this replica sends in its heartbeats, in bytes. `diskLimit` is 0 unless its disk sets its limit.
-   */
+  /** The limits that this replica sends in heartbeats, in bytes. `diskLimit` is 0 unless its disk sets its limit. */
   readonly own = { memoryLimit: 0, diskLimit: 0 }
   /** The ids of the members whose disks are undersized, and whether this replica is one of them. */
   undersized: readonly number[] = []
@@ -157,10 +155,7 @@ export class MemoryLimit implements TurnPart {
     this.#update()
   }
 
-  /**
-   * Updates the limits if the volume or the data have changed their size. Logs when the cluster becomes full, and when
-   * it has room again.
-   */
+  /** Follows changes in the size of the volume or the data. Logs when the cluster becomes full, or has room again. */
   poll(nowMs: number): void {
     this.#nowMs = nowMs
     if (this.#options.space?.totalBytes !== this.#diskBytes) this.#deriveOwn()
@@ -223,10 +218,7 @@ export class MemoryLimit implements TurnPart {
 /** The growth that one attempt to execute a group may cause. */
 export interface Grant {
   readonly bytes: number
-  /**
-   * The most growth that any attempt would get now, in bytes. A write that needs more fails with `memory_full`, and is
-   * not resent.
-   */
+  /** The most bytes that any attempt would get now. A write that needs more gets `memory_full`, and is not resent. */
   readonly room: number
   /**
    * Set if a move may get more than `room`. A move is a write that takes an element from a queue. It then runs in an
@@ -248,11 +240,7 @@ export interface GrowthGrants {
    * @param isMove the attempt has one write, which takes an element from a queue and has halted for lack of room
    */
   grant(wanted: number, needed: number, requester: Requester, likely?: number, isMove?: boolean): Grant | null
-  /**
-   * Called once for each grant, when its attempt has executed or never will here.
-   *
-   * @param growth the net growth that the attempt caused, which is negative if it freed memory
-   */
+  /** Called once per grant, when its attempt has executed or never will here. The net `growth` may be negative. */
   release(grant: Grant, growth: number, requester: Requester): void
 }
 

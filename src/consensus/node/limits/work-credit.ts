@@ -40,10 +40,7 @@ export class WorkCredit {
     return Math.max(Math.max(this.#positiveFromMs, this.#closedUntilMs) - this.#clock.now(), 0)
   }
 
-  /**
-   * Deducts the share of the credit that an executed write has used, and logs the write. The debt is never more than
-   * one full credit.
-   */
+  /** Logs an executed write, and deducts the share of the credit that it used. The debt is at most one full credit. */
   record({ work, creditShare, exceeded }: Overrun, describe: () => string): void {
     const nowMs = this.#clock.now()
     const positiveFromMs = Math.max(this.#positiveFromMs, nowMs - REFILL_MS) + creditShare * REFILL_MS

@@ -43,10 +43,7 @@ export class WriteLimits {
    * members nearly fills its share of the disk. A group of any size is accepted while it is positive.
    */
   journalCreditBytes = Number.POSITIVE_INFINITY
-  /**
-   * While the backlog is far above its limit, or above its share of the memory, groups larger than this many bytes are
-   * accepted only if they are read-only.
-   */
+  /** While the backlog is far above its limit, or above its share of the memory, larger groups must be read-only. */
   readonly maxWriteBytes = { backlog: Number.POSITIVE_INFINITY, memory: Number.POSITIVE_INFINITY }
   /**
    * While the sessions of a kind exceed their capacity, their writes are refused. The kinds are sessions whose name a
@@ -58,7 +55,6 @@ export class WriteLimits {
   readonly #sessions: Pick<SessionRegistry, 'has' | 'areFinal'>
   readonly #isReadOnly: boolean
 
-  /** @param isReadOnly whether the epoch refuses writes */
   constructor(sessions: Pick<SessionRegistry, 'has' | 'areFinal'>, isReadOnly: boolean) {
     this.#sessions = sessions
     this.#isReadOnly = isReadOnly

@@ -51,10 +51,7 @@ export class Departures {
     if (this.#waits === 0 && !this.#owesTurn) this.afterPause()
   }
 
-  /**
-   * Called after a gap in which the process was paused. Waits until the accept backlogs are empty, and their input is
-   * read.
-   */
+  /** Called after a pause of the process. Waits until the accept backlogs are empty, and their input is read. */
   afterPause(): void {
     const { proposals } = this.#member
     const { clock, requestTimeoutMs } = this.#member.options

@@ -5,10 +5,7 @@ import type { Logger } from '../base/logger.ts'
 /** Why a frame from an admitted peer is dropped: a wrong checksum, another epoch, or an invalid message. */
 export type FrameDrop = 'corrupt' | 'epoch' | 'malformed'
 
-/**
- * Counts dropped messages and links by reason, and logs them with a rate limit, so that a flood of garbage does not
- * flood the log.
- */
+/** Counts dropped messages and links by reason, and logs them with a rate limit, so garbage cannot flood the log. */
 export class DropCounter {
   readonly #logger: Logger
   readonly #drops: Record<LinkDrop | FrameDrop, number> = {

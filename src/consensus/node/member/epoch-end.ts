@@ -45,7 +45,6 @@ export function refuse({ proposals, reads, watches }: InFlight, code: ErrorCode,
 /** The retry delay after a failure to write the closing checkpoint. */
 const RETRY_MS = 2000
 
-/** What the end of an epoch stops, saves or hands over. */
 interface EndingParts {
   readonly options: MemberOptions
   readonly state: MemberStateView
@@ -190,8 +189,7 @@ export class EpochEnd {
           throwIfAborted: () => this.#assertRunning(),
         })
       } catch (error) {
-        // A checkpoint that may be on disk may have ended the epoch, so neither a record nor a second attempt may
-        // follow it.
+        // A checkpoint that may be on disk may have ended the epoch, so no record and no second attempt may follow it.
         if (this.#stopped || !(error instanceof EpaxosError) || error instanceof CheckpointInDoubt) throw error
         this.#member.freeze(false)
         logger.error({ error: error.message }, 'failed to write the checkpoint for a membership change; retrying')
@@ -284,9 +282,7 @@ export class EpochEnd {
     this.#member.freeze(false)
   }
 
-  /**
-   * Removes and returns the pending requests that have certainly not executed. This member no longer responds to them.
-   */
+  /** Removes and returns the pending requests that have certainly not executed, without responding to them. */
   handOver(): InFlight {
     const { proposals, reads, watches, executor, expiries } = this.#member
     return {

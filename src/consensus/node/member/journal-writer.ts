@@ -44,10 +44,7 @@ export class JournalWriter {
       throw new EpaxosError(ErrorCode.storage, `unexpected journal entry number: expected ${number}, got ${appended}`)
   }
 
-  /**
-   * Writes records about the starts and the data directories of members; resolves with the number of their value when
-   * it is durable.
-   */
+  /** Writes records of the members' starts and directories. Resolves with their journal number once it is durable. */
   write(records: readonly MemberRecord[]): Promise<number> {
     if (this.#closed) return Promise.reject(CLOSED)
     const { core } = this.#member

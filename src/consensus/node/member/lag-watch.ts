@@ -3,10 +3,7 @@ import { Refuses } from '../../../core/protocol/messages.ts'
 import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { NoticeExchange } from '../notices/notice-exchange.ts'
 
-/**
- * A ready member that is this far behind a majority gives up its clients. One that is not ready stays so until it is
- * within {@link CAUGHT_UP_MS}.
- */
+/** A member this far behind a majority gives up its clients, and is not ready until within {@link CAUGHT_UP_MS}. */
 const LAG_MS = 2000
 const CAUGHT_UP_MS = 500
 
@@ -16,10 +13,7 @@ const CAUGHT_UP_MS = 500
  */
 const OVERLAP_MS = 100
 
-/**
- * The probation: after giving up its clients, a member must keep up for this long before it is ready again. The time
- * doubles with each relapse.
- */
+/** A member that gave up its clients must keep up this long before it is ready again. Each relapse doubles the time. */
 const FIRST_PROBATION_MS = 5000
 const MAX_PROBATION_MS = 80_000
 
@@ -30,10 +24,7 @@ const RELAPSE_MS = 300_000
 export const CATCHING_UP: Uint8Array = Uint8Array.of(0x43)
 export const YIELD_MS = 1000
 
-/**
- * A member may ask its peers to yield for at most `MAX_CREDIT_MS` in total. While it does not lag, it regains that
- * credit at the rate `CREDIT_SHARE`.
- */
+/** The total time for which a member may ask its peers to yield. Without lag, it refills at the rate `CREDIT_SHARE`. */
 const MAX_CREDIT_MS = 60_000
 const CREDIT_SHARE = 0.1
 
@@ -127,10 +118,7 @@ export class LagWatch implements TurnPart {
     this.#member.options.notices.broadcast(CATCHING_UP)
   }
 
-  /**
-   * The number of instances that a majority has executed, counting only other ready members; undefined if they are too
-   * few.
-   */
+  /** How many instances a majority has executed, counting only other ready members; undefined if they are too few. */
   get #executedByMajority(): number | undefined {
     const { peers, quorums } = this.#member.core
     const ready = peers.others.filter(({ alive, refuses }) => alive && refuses !== Refuses.everything)

@@ -1,9 +1,6 @@
 import type { MemberParts } from '../base/turn-part.ts'
 
-/**
- * Work may take this many times as long as the state machine has estimated, or as its CPU time. Beyond that, the
- * process was paused during the work.
- */
+/** The process was paused if work takes more than this many times its CPU time, or the state machine's estimate. */
 const MAX_SLOWDOWN = 10
 
 /** State machines meter their work in ns. */
@@ -21,10 +18,7 @@ const SAMPLE_MS = 50
 /** While requests are waiting, each peer sends a heartbeat more often than this, unless it is executing a command. */
 const SILENT_MS = 150
 
-/**
- * The longest time for which peers are assumed to be still executing a long command, in ms. By then, the links to a
- * silent peer have been closed.
- */
+/** How long peers may be assumed to still execute a long command. By then, the links to a silent peer are closed. */
 const MAX_WAIT_MS = 5000
 
 /** This share of each long command counts against the timeouts, up to a limit in ms, so that they expire in the end. */
@@ -75,17 +69,13 @@ export class LongCommands {
   /** Before this time in ms, {@link wake} would only set {@link awakeMs}, so a caller may do that instead. */
   quietUntilMs = 0
   readonly #member: LongCommandsParts
-  /** The number of peers that this replica needs for a quorum. */
   readonly #quorumPeers: number
   /** Up to this time, in ms, it has been decided what is discounted. */
   #accountedMs = 0
   /** When a quorum was last heard, in ms, and the peers that were heard since. */
   #quorumMs = 0
   readonly #heard = new Set<number>()
-  /**
-   * Local work is what only this replica does, such as a stale read. This is when such work began, in ms, if no quorum
-   * has been heard since; otherwise null.
-   */
+  /** When local work (which only this replica does) began, if no quorum has been heard since; otherwise null. */
   #unheardSinceMs: number | null = null
   /** Whether a quorum has stayed silent since {@link #unheardSinceMs}, although its heartbeats would have been read. */
   #isCutOff = false
@@ -94,9 +84,7 @@ export class LongCommands {
   #hasExecuted = false
   /** How much of the current gap is explained by work, in ms. */
   #explainedMs = 0
-  /**
-   * The part of the current gap before its first long command, in ms. The CPU time of that command does not explain it.
-   */
+  /** The part of the current gap before its first long command. The CPU time of that command does not explain it. */
   #idleMs = 0
   /** When the CPU time was last sampled, and its value, in ms. */
   #sampledMs = 0
@@ -113,10 +101,7 @@ export class LongCommands {
     this.#sample(nowMs)
   }
 
-  /**
-   * Called before each turn, frame or poll of the member. Discounts the gap as far as CPU time explains it, and returns
-   * the rest, in ms.
-   */
+  /** Called before each turn, frame or poll. Discounts the gap as far as CPU time explains it, and returns the rest. */
   wake(nowMs: number): number {
     const gapMs = nowMs - this.awakeMs
     const creditMs = gapMs < LONG_GAP_MS ? 0 : this.#cpuCreditMs - this.#explainedMs
@@ -129,10 +114,7 @@ export class LongCommands {
     return pausedMs
   }
 
-  /**
-   * Discounts a pause of the process that was too short for clients to fail over, so that the requests in progress can
-   * complete.
-   */
+  /** Discounts a pause of the process too short for clients to fail over, so that requests in progress can complete. */
   discountPause(ms: number): void {
     this.#member.turns.discount(ms - Math.min(COUNTED_SHARE * ms, MAX_COUNTED_MS))
   }
@@ -215,11 +197,7 @@ export class LongCommands {
     clock.soon(() => clock.soon(action))
   }
 
-  /**
-   * Called when a long command has ended.
-   *
-   * @param work the CPU time that the state machine has estimated for the command, in ns
-   */
+  /** Called when a long command has ended. `work` is the state machine's estimate of its CPU time, in ns. */
   ended(work: number, startMs: number): void {
     const nowMs = this.#member.options.clock.now()
     if (this.#explainedMs === 0) this.#idleMs = Math.max(0, startMs - this.awakeMs)

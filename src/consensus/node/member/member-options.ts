@@ -37,9 +37,7 @@ export interface NodeOptions {
   /** The nonce of this start: 16 random bytes. */
   readonly startNonce: Uint8Array
   readonly engine: Engine
-  /**
-   * Whether and how the replica may bootstrap a cluster. Set if it has a disk, and knows of no bootstrapped cluster.
-   */
+  /** Whether and how the replica may bootstrap a cluster. Set if it has a disk and knows of no bootstrapped cluster. */
   readonly bootstrapGuard?: BootstrapRules
   /** Null for durability "memory": everything counts as durable at once. */
   readonly journal: Journal | null
@@ -118,10 +116,7 @@ export interface MemberOptions extends NodeOptions, SharedParts {
   /** Creates another engine, for the epoch with these members. */
   readonly makeEngine: (members: Membership) => Promise<Engine>
   readonly machine: MachineGate
-  /**
-   * The sessions, if the state machine already has the initial state of the epoch; neither is then restored. Null if
-   * both are loaded from disk.
-   */
+  /** The sessions, if the machine already has the initial state of the epoch; null if both are loaded from disk. */
   readonly sessions: SessionRegistry | null
   /** The time that the members' clocks agree on, as measured in the previous epoch, if that had the same members. */
   readonly time?: AgreedTime | undefined
@@ -133,9 +128,7 @@ export interface MemberOptions extends NodeOptions, SharedParts {
   readonly fileWatch: Pick<FileWatch, 'isRepairing' | 'check' | 'finish'> | null
   /** Called when a membership change has closed the epoch. */
   readonly ending: () => void
-  /**
-   * Whether requests currently wait for the next epoch, or for a short repair of the files, instead of being refused.
-   */
+  /** Whether requests now wait for the next epoch, or for a short repair of the files, instead of being refused. */
   readonly isChanging: () => boolean
   /**
    * Called when a membership change has closed the epoch and the closing checkpoint is complete, so that the next epoch

@@ -36,10 +36,7 @@ export class MemberState {
   notReady = REASONS.replaying
   /** True while the disk is full, in any phase: nothing is received, sent or started, as if the process were paused. */
   isSuspended = false
-  /**
-   * Stops the member like {@link isSuspended}, but because the epoch is ending. Both may be set, and each ends by
-   * itself.
-   */
+  /** Like {@link isSuspended}, but because the epoch is ending. Both may be set, and each ends by itself. */
   isFrozen = false
 
   on(event: MemberEvent): void {

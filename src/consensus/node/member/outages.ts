@@ -20,7 +20,6 @@ export const STALL_MS = 1000
 
 const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
 
-/** The parts of a member that an outage affects. */
 interface OutageParts {
   readonly options: MemberOptions
   readonly state: MemberStateView
@@ -57,9 +56,7 @@ type Abandonable = Required<Pick<TurnPart, 'abandon'>>
  */
 export class Outages implements TurnPart {
   readonly #member: OutageParts
-  /**
-   * `starting` lasts until the first quorum of the epoch. No outage begins meanwhile: requests wait for their timeouts.
-   */
+  /** `starting` lasts until the epoch's first quorum. No outage begins meanwhile: requests wait for their timeouts. */
   #contact: 'starting' | 'serving' | 'cut off' = 'starting'
   /** Since when the member has been unable to commit, in ms; infinity while it is able to. */
   #stuckSinceMs = Number.POSITIVE_INFINITY
@@ -154,10 +151,7 @@ export class Outages implements TurnPart {
     if (this.#gapMs(this.#member.options.clock.now()) > STALL_MS) this.#member.departures.afterWork()
   }
 
-  /**
-   * Called before each turn, frame or poll of the member. Returns whether an outage has begun; queued frames are then
-   * ignored.
-   */
+  /** Called before each turn, frame or poll. Returns whether an outage has begun; queued frames are then ignored. */
   noticeGap(nowMs: number): boolean {
     const member = this.#member
     const { longCommands } = member

@@ -16,7 +16,7 @@ export interface PeerFramesParts {
     readonly identity: { readonly members: Membership }
     readonly transport: Pick<Transport, 'send' | 'buffered'>
     readonly shares: Pick<ClusterShares, 'linkBytes'>
-    /** A link with this many unsent bytes is congested; {@link CONGESTED_BYTES} by default. */
+    /** A link with this many unsent bytes is congested. */
     readonly congestedBytes?: number
   }
   readonly transfers: Pick<Transfers, 'route' | 'send' | 'bytesInFlight'>
@@ -41,12 +41,8 @@ export class PeerFrames {
   readonly #members: Membership
   /** The encoded messages of this turn, by row. */
   readonly #parts: Uint8Array[][]
-  /** The size of the messages of this turn, by row. */
   readonly #partBytes: number[]
-  /**
-   * The size of the messages since the last one with a batch, by row. If no more than that is unsent, no batch is
-   * queued.
-   */
+  /** The bytes of messages since the last one with a batch, by row. If no more are unsent, no batch is queued. */
   readonly #bytesSinceBatch: number[]
   /** The peers whose messages are kept until their first link is up, as a bit set of rows. */
   #awaited: Votes = 0

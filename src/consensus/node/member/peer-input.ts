@@ -24,7 +24,6 @@ import type { PeerFrames } from './peer-frames.ts'
 import type { Transfers } from './transfers.ts'
 import type { Turns } from './turns.ts'
 
-/** The parts of a member that input from its peers reaches. */
 interface ReceivingParts {
   readonly options: Pick<MemberOptions, 'identity' | 'clock' | 'notices' | 'listeners'>
   readonly state: MemberStateView

@@ -257,10 +257,7 @@ export class Recorder {
     return last
   }
 
-  /**
-   * Returns the dependencies of the instance in other rows, as `ROW.SLOT`, whose keys are known to interfere with its
-   * own.
-   */
+  /** Returns the instance's dependencies in other rows, as `ROW.SLOT`, that are known to interfere with its keys. */
   #conflictsOf(at: number): string[] {
     const own = this.#entries[at + At.trail] as number
     return this.#dependenciesOf(at).flatMap(({ name, offset }) => {

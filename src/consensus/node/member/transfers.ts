@@ -32,7 +32,7 @@ interface TransfersParts extends Pick<MemberParts, 'arm'> {
   readonly options: {
     readonly identity: { readonly members: Membership }
     readonly transport: Pick<MemberTransport, 'sendBulk' | 'bulkInFlight'>
-    /** A batch above this size is large; {@link LARGE_BATCH_BYTES} by default. */
+    /** A batch above this size is large. */
     readonly largeBytes?: number
   }
   readonly core: Pick<
@@ -48,17 +48,13 @@ interface Transfer extends InstanceId {
   /** Whether the peer has the batch, or will have it when the bulk connection has delivered it. */
   readonly isHeld: boolean
   readonly startMs: number
-  /**
-   * The offsets in the bytes of the bulk connection at which the batch ends, and at which the last message about it
-   * ends.
-   */
+  /** The offsets in the bytes of the bulk connection at which the batch, and the last message about it, end. */
   readonly batchEnd: number
   end: number
   /** The hashes of the batch's keys, until they are sent ahead on the main connection; null if there are too many. */
   footprint: BatchFootprint | null
 }
 
-/** The state of the link to one peer. */
 class PeerTransfers {
   /** The transfers by `row.slot`, oldest first. */
   readonly byInstance = new Map<string, Transfer>()
@@ -133,7 +129,6 @@ export class Transfers {
     return null
   }
 
-  /** Sends the frames of this turn. */
   send(): void {
     if (this.#last === null) return
     this.#last = null
@@ -240,9 +235,7 @@ export class Transfers {
     transfer.footprint = null
   }
 
-  /**
-   * Notes that the sender of a large batch has it. If the core has dropped the message, reports the batch as missing.
-   */
+  /** Notes that the sender of a large batch has it. Reports the batch as missing if the core dropped the message. */
   #onLarge(from: number, message: BatchMessage): void {
     const isKnown = this.#of(from).byInstance.get(keyOf(message))?.isHeld ?? from === message.row
     if (!isKnown) this.#remember(from, message, true)

@@ -66,7 +66,6 @@ export class Turns {
   readonly #longCommands: LongCommands
   /** The parts of the member, in the order in which their hooks are called. */
   readonly #parts: readonly TurnPart[]
-  /** The parts that implement each hook. */
   readonly #turnParts: readonly WithMethod<'turn'>[]
   readonly #turnedParts: readonly WithMethod<'turned'>[]
   readonly #backgroundParts: readonly WithMethod<'background'>[]
@@ -84,9 +83,7 @@ export class Turns {
   #spentMs: number | null = null
   /** Whether a turn is scheduled for the time at which the core stops waiting briefly for the votes of a fast path. */
   #isBrief = false
-  /**
-   * Whether a long stale read has kept execution from starting in its turn, so that execution goes first in the next.
-   */
+  /** Whether a long stale read has kept execution from starting in this turn, so that it goes first in the next. */
   #owesExecution = false
   /** Until when this member slows down for a peer, and the time of execution for which it has yet to rest, in ms. */
   #yieldsUntilMs = 0
@@ -118,16 +115,14 @@ export class Turns {
     this.#readBudget = turnBudget(options, member)
   }
 
-  /** Starts the turns, after journal replay. */
+  /** Call this after the replay of the journal. */
   start(): void {
     const nowMs = this.#clock.now()
     this.#longCommands.start(nowMs)
     this.#member.core.start(this.#member.options.journal?.last ?? 0, nowMs)
   }
 
-  /**
-   * Until `untilMs`, pauses execution for as long as each own instance has taken, so that a lagging peer catches up.
-   */
+  /** Until `untilMs`, pauses execution for as long as each own instance took, so that a lagging peer catches up. */
   yieldUntil(untilMs: number): void {
     this.#yieldsUntilMs = Math.max(this.#yieldsUntilMs, untilMs)
   }
@@ -272,10 +267,7 @@ export class Turns {
     return onlyVotes
   }
 
-  /**
-   * Takes the effects of the core: sends, journals and executes them. Returns whether there were any, so more may
-   * follow.
-   */
+  /** Sends, journals and executes the effects of the core. Returns whether there were any, since more may follow. */
   #handle(): boolean {
     const { core, journal, frames, proposals, reads, executor, options } = this.#member
     if (!core.hasEffects && !executor.pending && !(reads.hasWork && reads.pending)) return false
@@ -406,13 +398,10 @@ export class Pace {
   readonly #options: PaceOptions
   /** Cancels the turn timer or the alarm; null while stopped. */
   #stopTurns: (() => void) | null = null
-  /**
-   * Cancels the poll timer. That timer fires once more after the member has begun to sleep, and then cancels itself.
-   */
+  /** Cancels the poll timer, which fires once more after the member has begun to sleep, and then cancels itself. */
   #stopPolls: (() => void) | null = null
   /** When the alarm wakes the sleeping member, in ms; null while something is pending, and turns are frequent. */
   alarmMs: number | null = null
-  /** The parts that have deadlines. */
   readonly #timedParts: readonly TurnPart[]
   #polledMs = 0
 

@@ -32,7 +32,6 @@ export interface NoticeExchangeOptions {
   readonly lost: LossListener
 }
 
-/** What the exchange needs from the member of the current epoch. */
 export interface NoticeHost {
   readonly options: { readonly identity: { readonly id: number; readonly members: Membership } }
   /** The outgoing frames. Peers are given by row. */
@@ -48,7 +47,6 @@ export interface NoticeHost {
   }
   /** Gets the notices of the other members. */
   readonly peerInput: { onNotice: BroadcastListener }
-  /** Schedules a turn. */
   arm(): void
 }
 

@@ -12,10 +12,7 @@ interface Retained {
   readonly atMs: number
 }
 
-/**
- * The notices, or broadcasts outside the log, of one process of one member, as far as this replica has them. They are
- * numbered from 1.
- */
+/** The notices (broadcasts outside the log) that this replica has of one process of one member, numbered from 1. */
 export class NoticeLog {
   /** Identifies the process: a later process of the member has a higher number. */
   start: number
@@ -46,7 +43,6 @@ export class NoticeLog {
     return this.#retained.get(this.dropped + 1)?.atMs ?? Number.POSITIVE_INFINITY
   }
 
-  /** Returns a retained notice. */
   at(number: number, nowMs: number): { readonly bytes: Uint8Array; readonly ageMs: number } {
     const { bytes, atMs } = this.#retained.get(number) as Retained
     return { bytes, ageMs: ageOf(atMs, nowMs) }

@@ -65,7 +65,6 @@ export class Freshness implements TurnPart {
   #fresh: { readonly localMs: number; readonly elapsedMs: number } | null = null
   #begunMs = Number.NEGATIVE_INFINITY
   #nextMs = Number.NEGATIVE_INFINITY
-  /** The duration of the last check. */
   #tookMs = 0
   readonly #running = new Set<ReadOfAll>()
   readonly #wanted = new WantedAge()

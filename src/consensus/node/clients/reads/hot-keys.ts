@@ -45,10 +45,7 @@ export class HotKeys {
     this.#core = core
   }
 
-  /**
-   * Whether any of the keys, given as the two 32-bit halves of each hash, is hot. If so, their read counts as not
-   * attempted.
-   */
+  /** Whether any key, given as the two 32-bit halves of its hash, is hot. If so, the read counts as not attempted. */
   includesAny(keys: Uint32Array, nowMs: number): boolean {
     const ageMs = nowMs - this.#sinceMs
     if (ageMs >= this.#periodMs) {
@@ -62,7 +59,6 @@ export class HotKeys {
     return isHot
   }
 
-  /** Notes the end of an attempt. */
   attempted(hasSucceeded: boolean): void {
     this.#count(hasSucceeded ? -1 / SUCCESSES_PER_FAILURE : 1)
   }

@@ -5,7 +5,6 @@ import { type Requester, type Respond, refusalBy } from '../../base/requests.ts'
 /** A read that is repeated this often without a result gets the status `crowded`, so that its client sends it again. */
 const MAX_REPEATS = 16
 
-/** Submits a group to the log. */
 type Submit = (group: Uint8Array, respond: Respond, requester: Requester) => void
 
 /**
@@ -36,9 +35,7 @@ export function withRepeats(respond: Respond, requester: Requester, submit: Subm
   }
 }
 
-/**
- * Removes the commands that would repeat the reads from the results. They may name keys that the client must not see.
- */
+/** Removes the repeating commands from the results, because they may name keys that the client must not see. */
 function withoutCommands(results: Uint8Array): Uint8Array {
   const [reader, writer] = [new ResultReader(results), new ResultWriter()]
   writer.beginGroup()

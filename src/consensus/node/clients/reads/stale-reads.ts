@@ -16,9 +16,7 @@ const REENTERED = 'invalid stale read: must not be called by a state machine or 
 
 type StaleRead = Pick<ReadGroup, 'bytes' | 'respond' | 'requester' | 'room' | 'mayLag'>
 
-/** What stale reads use of their owner, which is a member or a follower. */
 export interface StaleReadsParts extends Pick<ReadsParts, 'options' | 'arm'>, Pick<MemberParts, 'notReady'> {
-  /** See `Expiries`. */
   readonly expiries: ReadsParts['expiries'] & {
     latestMs(): number
     dueIn(group: Uint8Array, timeMs: number): ReadonlySet<number> | null
@@ -131,7 +129,6 @@ export class StaleReads implements TurnPart {
     })
   }
 
-  /** Like {@link #check}, for a group. */
   #checkGroup(bytes: Uint8Array): void {
     const reader = this.#reader
     if (!isOneGroup(reader, bytes))

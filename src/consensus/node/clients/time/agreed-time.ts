@@ -348,9 +348,7 @@ export class AgreedTime {
     this.#aheadMs = aheadMs
   }
 
-  /**
-   * Establishes the agreed time: immediately at startup, and only after {@link SETTLE_MS} following a contradiction.
-   */
+  /** Establishes the agreed time: immediately at startup, but only {@link SETTLE_MS} after a contradiction. */
   #settle(minMs: number, maxMs: number, nowMs: number): string | null {
     const aheadMs = (minMs + maxMs) / 2
     if (maxMs - minMs > 2 * MAX_ERROR_MS) {

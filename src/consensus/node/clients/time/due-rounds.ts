@@ -8,17 +8,15 @@ import type { MemberParts, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
 
-/**
- * If a member proposes nothing for this long although entries of its share are due, the next member takes them over.
- */
+/** If a member proposes nothing for this long although entries of its share are due, the next one takes them over. */
 const GRACE_MS = 500
 
 /** The pause after a refusal, and after an iteration that has found nothing for this member. */
 const CHECK_MS = 10
 
 /**
- * After a round, which is one group of commands, the member pauses for this fraction of its duration, to leave CPU time
- * for clients. A round that took longer than {@link MAX_BUSY_MS} was mostly waiting for the network or for a majority.
+ * After a round, the member pauses for this fraction of its duration, to leave CPU time for clients. A round that took
+ * longer than {@link MAX_BUSY_MS} was mostly waiting for the network or for a majority.
  */
 const REST = 0.8
 const MAX_BUSY_MS = 25

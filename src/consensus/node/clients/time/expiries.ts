@@ -15,9 +15,7 @@ import { DueRounds, type Round } from './due-rounds.ts'
 /** The number of commands per round, which is one group of background expiries. Clients briefly wait for a round. */
 const ROUND = 200
 
-/**
- * Members that are farther apart than this, in ms, complete fewer rounds, so their rounds are larger, up to a limit.
- */
+/** Members farther apart than this, in ms, complete fewer rounds, so their rounds are larger, up to a limit. */
 const FAR_MS = 25
 const MAX_COMMANDS = 2000
 
@@ -174,10 +172,7 @@ export class Expiries extends DueRounds<Uint8Array> {
     return Math.max(Math.floor(passedMs - Math.floor(nowMs - sinceMs)), expiredMs)
   }
 
-  /**
-   * The time with which commands are stamped: the agreed time, or null. It is never behind an expiry that has just
-   * taken effect.
-   */
+  /** The agreed time with which commands are stamped, or null. It is never behind an expiry that just took effect. */
   readonly stampTime = (): number | null => {
     const timeMs = this.#member.time.now()
     return timeMs === null ? null : this.#withExpired(timeMs)

@@ -10,10 +10,7 @@ import type { AgreedTime } from './agreed-time.ts'
 /** Requests wait for the agreed time for at most this long, and for at most half of the request timeout. */
 export const MAX_HOLD_MS = 1000
 
-/**
- * Like {@link MAX_HOLD_MS}, for a key that seems to have expired. It covers the time in which the clocks settle after a
- * jump.
- */
+/** Replaces {@link MAX_HOLD_MS} for a key that seems to have expired. The clocks settle in this time after a jump. */
 const MAX_DUE_HOLD_MS = 2000
 
 /** Requests that ask for the time are held or refused for this long after the first one that finds it unknown. */

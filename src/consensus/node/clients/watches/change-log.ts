@@ -9,9 +9,7 @@ import { CHANGE_HEADER_BYTES, ChangeType, changeEnd, writeChangeHeader } from '.
 /** The memory overhead per instance, in addition to its changes. */
 const BLOCK_BYTES = 200
 
-/**
- * The limit for the changes of one instance: a response carries them whole, and an instance has at most 4 MiB of puts.
- */
+/** The limit for the changes of one instance: a response carries them whole, and an instance puts at most 4 MiB. */
 const MAX_BLOCK_BYTES = 7 << 20
 
 /** Values up to this size are never dropped: that would free little space. */

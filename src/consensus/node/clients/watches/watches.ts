@@ -55,10 +55,7 @@ const SLICE_MS = 5
 /** Changes are retained for this long after the last request, because its client may fail over from another replica. */
 const KEEP_MS = 600_000
 
-/**
- * While changes are retained for a client, {@link WATCHED} is broadcast at this interval, so that peers retain them
- * too.
- */
+/** While a client is watching, {@link WATCHED} is broadcast at this interval, so that peers retain changes too. */
 const BROADCAST_MS = 10_000
 export const WATCHED: Uint8Array = Uint8Array.of(0x57)
 
@@ -88,12 +85,10 @@ export interface WatchRequest {
   lacksRoom: boolean
 }
 
-/** What watches use of their owner, which is a member or a follower. */
 export interface WatchesParts extends Pick<MemberParts, 'arm'> {
   readonly options: Pick<PartOptions, 'machine' | 'clock' | 'random' | 'memoryBudget'> & {
     /** Tells the other members that a client is watching. They call {@link Watches.keep}. A follower has none. */
     readonly notices?: { broadcast(bytes: Uint8Array): void }
-    /** The size limit of the change log; {@link LOG_BYTES} by default. */
     readonly logBytes?: number
   }
   readonly core: Pick<CoreStatus, 'executed'>
@@ -516,10 +511,7 @@ export class Watches implements TurnPart {
     return { ...cursor, position, seen: isAll ? now : united(seen, { prefix: seen.prefix.map(() => 0), runs: read }) }
   }
 
-  /**
-   * Lists the next current keys, if the state contains all that the client has seen, and no instance is partly
-   * executed.
-   */
+  /** Lists the next current keys, if the state has all that the client has seen and no instance is partly executed. */
   #readKeys(prefix: Uint8Array, cursor: Cursor, log: ChangeLog, endMs: number): Cursor {
     const { executor } = this.#member
     const { clock } = this.#member.options

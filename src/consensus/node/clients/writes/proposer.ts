@@ -48,9 +48,7 @@ export interface ProposerParts
     Pick<MemberParts, 'notReady'> {
   readonly options: Pick<PartOptions, 'machine' | 'clock' | 'startNonce' | 'requestTimeoutMs' | 'maxAllowances'> & {
     readonly shares: Pick<ClusterShares, 'linkBytes'>
-    /**
-     * The number of own unexecuted instances that are proposed without pacing. Free and held batches each have as many.
-     */
+    /** How many own unexecuted instances are proposed without pacing. Free and held batches each have this many. */
     readonly window?: number
   }
   readonly core: BatchQueueParts['core'] &
@@ -63,7 +61,6 @@ export type Flights = Pick<
   'running' | 'runningWork' | 'runningLimit' | 'flightMs' | 'forwardedCommands' | 'forwardingFallbacks'
 >
 
-/** Learns how batches end. */
 interface BatchListener {
   /** Called with the results of the groups of a batch, in order. */
   executed(queued: QueuedBatch, results: Uint8Array, reports: GroupReports, nowMs: number): void
@@ -170,10 +167,7 @@ export class Proposer {
     for (const entry of whole.entries) if (!kept.has(entry)) this.#listener.lost(entry, WITHDRAWN)
   }
 
-  /**
-   * Turns the own instances that have not reached a quorum into no-ops. A group is proposed again only if a client
-   * waits.
-   */
+  /** Turns own instances that have not reached a quorum into no-ops. Only groups that a client awaits are retried. */
   withdraw(): void {
     for (const slot of this.#running.keys()) this.#member.core.withdraw(slot)
     this.held.dropCopies()
@@ -226,10 +220,7 @@ export class Proposer {
     return this.#running.get(slot)?.entries[group]?.hasWaiter !== false
   }
 
-  /**
-   * Whether an unexecuted write interferes with a footprint: one of another replica, or one that arrived here after
-   * this time, in ms.
-   */
+  /** Whether `footprint` interferes with an unexecuted write of a peer, or one that arrived here after `afterMs`. */
   hasOpenWrite(footprint: Footprint, afterMs: number, footprintOf: (group: Uint8Array) => Footprint): boolean {
     const isNewer = ({ arrivedMs }: Entry) => arrivedMs !== null && arrivedMs > afterMs
     if (this.queue.entries().some(isNewer)) this.queue.close()
@@ -306,7 +297,6 @@ export class Proposer {
     return [...batches, ...this.held.takeAll()]
   }
 
-  /** The entries of all batches. */
   *entries(): Generator<Entry> {
     for (const { entries } of this.#running.values()) yield* entries
     for (const { entries } of this.held.batches) yield* entries
@@ -320,7 +310,6 @@ export class Proposer {
     for (const queued of this.#running.values()) (queued.proposedMs as number) += ms
   }
 
-  /** The work in flight, for metrics. */
   get load(): Flights {
     const { work, limit, flightMs } = this.#admission.load
     return {
@@ -333,10 +322,7 @@ export class Proposer {
     }
   }
 
-  /**
-   * The room for large requests: 1.5 times what may be in flight, of which 0.5 is for the queue, less what is in
-   * flight.
-   */
+  /** The room for large requests: the limit of bytes in flight, plus half of it for the queue, less those in flight. */
   get room(): WriteRoom {
     const isHeld = !this.held.isEmpty || this.held.running > 0
     const { work, limit, flightMs } = (isHeld ? this.held.admission : this.#admission).load
@@ -344,19 +330,16 @@ export class Proposer {
     return { bytes: 1.5 * maxBytes - Math.min(work, maxBytes), flightMs }
   }
 
-  /** Whether the first free batch may be proposed. */
   #mayPropose(nowMs: number): boolean {
     if (!this.#isFirstAdmitted && !this.#isFirstExempt) return false
     const held = this.held.running
     return this.#pacer.mayPropose(this.#running.size - held, held, this.#window, this.#member.core.peers.floorMs, nowMs)
   }
 
-  /** Whether admission control has room for the first free batch. */
   get #isFirstAdmitted(): boolean {
     return this.#admission.isOpen(this.queue.firstBytes > LARGE_BATCH_BYTES ? 0 : this.large.work)
   }
 
-  /** Whether admission control does not apply to the first free batch. */
   get #isFirstExempt(): boolean {
     const [first] = this.queue.closed
     // Internal commands are exempt, because they may free the memory that clients are waiting for. So are small groups

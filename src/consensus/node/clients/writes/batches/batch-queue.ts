@@ -15,14 +15,10 @@ import type { Part, Route } from './splitting.ts'
 
 let batches = 0
 
-/**
- * A queued batch holds the arrivals of at most this fraction of the queue timeout, because it is refused as a whole.
- */
+/** A queued batch holds the arrivals of at most this part of the queue timeout, because it is refused as a whole. */
 const BATCH_SPAN = 1 / 8
 
-/**
- * The `order` of an internal command that goes first. Batches that overtake others have this added to their `order`.
- */
+/** The `order` of an internal command that goes first. It is added to the `order` of batches that overtake others. */
 const FIRST_ORDER = Number.MIN_SAFE_INTEGER
 
 export interface QueuedBatch {
@@ -33,9 +29,7 @@ export interface QueuedBatch {
   /** True for the commands of clients, false for the internal commands of replicas. */
   readonly ofClients: boolean
   readonly route: Route
-  /**
-   * Whether the batch has copies of batches that this replica has forwarded to a member that failed to propose them.
-   */
+  /** Whether it has copies of batches that this replica forwarded to a member that then failed to propose them. */
   readonly hasOwnCopies: boolean
   /** Whether the batch has small groups that go ahead of the large ones that wait. */
   readonly overtakes?: true
@@ -191,14 +185,11 @@ export class BatchQueue {
     this.isEmpty = false
   }
 
-  /** Discards the group that was prepared last. */
   drop(): void {
     this.#builder.drop()
   }
 
-  /**
-   * Like {@link drop}, and returns a copy of the group, which has this size, with the time that was stamped into it.
-   */
+  /** Like {@link drop}, but returns a copy of the group, with the time that was stamped into it. */
   withdraw(bytes: number): Uint8Array {
     this.#builder.drop()
     return this.#builder.copy(bytes)

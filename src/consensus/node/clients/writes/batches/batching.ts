@@ -20,10 +20,7 @@ const BATCH_BYTES = 1 << 20
 const BATCH_KEYS = MAX_FOOTPRINT_KEYS >>> 4
 const BATCH_WORK = 8 << 20
 
-/**
- * The work that is counted for each byte that a write returns. It is chosen so that a batch is full when the results of
- * more writes would not fit.
- */
+/** The work counted for each byte that a write returns, so that a batch is full when no more results would fit. */
 const RESULT_WORK = BATCH_WORK / MAX_INSTANCE_RESULT_BYTES
 
 export function isFullBatch(bytes: number, keys: number, work: number): boolean {
@@ -44,7 +41,6 @@ export interface BatchBuilderParts {
 /** The batch that is being filled: the concatenated groups of clients, and their footprint. */
 export class BatchBuilder {
   readonly #slab = new Slab()
-  /** The size of the batch in bytes. */
   length = 0
   /** The estimated cost of executing the batch: its bytes, plus a fixed amount for each command. */
   work = 0
@@ -87,9 +83,7 @@ export class BatchBuilder {
     return prepareGroup(copy, options.machine, this.#keys, isStamped ? null : expiries.stampTime)
   }
 
-  /**
-   * Returns the parts of the name of a session that is opened here. The last keeps clients from guessing other names.
-   */
+  /** Returns the parts of the name of a session opened here. The last part keeps clients from guessing other names. */
   #nextName(): NameParts {
     const { options, epoch, core, incarnations } = this.#member
     const { id: row, slot } = core
@@ -130,7 +124,6 @@ export class BatchBuilder {
     return this.#commands.slice(this.length, this.length + bytes)
   }
 
-  /** Discards the group that was prepared last. */
   drop(): void {
     this.#keys.rewind(this.#mark)
   }

@@ -123,7 +123,6 @@ function joined<T extends Uint8Array | Uint32Array>(all: T, parts: readonly T[])
   return all
 }
 
-/** Where group `i` begins. */
 function before(ends: readonly GroupEnd[], i: number): GroupEnd {
   return ends[i - 1] ?? BEGINNING
 }

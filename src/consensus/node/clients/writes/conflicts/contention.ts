@@ -12,7 +12,7 @@ const EXPIRY_INTERVAL_MS = 100
 
 interface ContendedKey {
   untilMs: number
-  /** How many writes of the key in the executing instance are from this replica's clients, and so do not extend it. */
+  /** How many writes of the key in the executing instance are this site's own, and so do not postpone `untilMs`. */
   ownWrites: number
 }
 

@@ -157,8 +157,7 @@ export class Forwarder implements ForwardListener {
   }
 
   hasWaiter(group: number): boolean {
-    // Copies may have left out different groups, and which one executes is known only at its end. So any of them
-    // counts.
+    // Copies may have left out different groups, and which one executes is known only at its end. So any copy counts.
     return (this.#inFlight[0] as Forwarded).parts.some(({ entries }) => entries[group]?.hasWaiter)
   }
 

@@ -1,18 +1,12 @@
 import type { PeersView, PeerView } from '../../../../../core/protocol/handle.ts'
 
-/**
- * The announced cost changes only by more than this fraction, so that jitter does not change which member is the best.
- */
+/** The announced cost changes only by more than this fraction, so that jitter does not change the best member. */
 const HYSTERESIS = 0.05
 
-/**
- * The latency that counts for a peer without a stable link. It cannot forward its writes, so they conflict with all.
- */
+/** The latency that counts for a peer without a stable link. It cannot forward, so its writes conflict with all. */
 const UNLINKED_MS = 1000
 
-/**
- * A longer silence counts as a failure of the link. The failure detector would miss it, because it adapts to silences.
- */
+/** A longer silence counts as a link failure. The failure detector would miss it, because it adapts to silences. */
 const SILENCE_MS = 700
 
 /** A heartbeat that is sent this late may look like a silence of {@link SILENCE_MS} to the peers. */
@@ -126,10 +120,7 @@ export class ForwardingCost {
     this.#links = peers.others.map((peer) => new LinkHistory(peer))
   }
 
-  /**
-   * Whether this member is slow, or loss or overload lengthens the round trip to a peer by more than half the round
-   * trip to the nearest majority.
-   */
+  /** Whether this member is slow, or loss or overload adds to a peer's round trip over half of that to a majority. */
   get isDegraded(): boolean {
     const { others, floorMs } = this.#peers
     return this.#delay.ms > 0 || others.some((peer) => peer.alive && peer.roundTripMs - peer.distanceMs > floorMs / 2)

@@ -65,7 +65,6 @@ export class HeldBatches {
   readonly #proposing: Pacer
   readonly #forwarding: Pacer
   readonly #group = new GroupReader()
-  /** The waiting batches of clients, in order. */
   readonly #waiting: QueuedBatch[] = []
   #work = 0
   /** The keys of the waiting batches. Most batches leave at once, so keys are counted only when they are needed. */
@@ -155,9 +154,7 @@ export class HeldBatches {
     return true
   }
 
-  /**
-   * Discards the batches that other members have forwarded, and that are not proposed yet. Their senders propose them.
-   */
+  /** Discards the batches that others have forwarded and that are not proposed yet. Their senders propose them. */
   dropCopies(): void {
     this.#copies.length = this.#copiesBytes = 0
   }
@@ -331,9 +328,7 @@ function countMergeable(batches: readonly QueuedBatch[], isWanted = (_: QueuedBa
   return count
 }
 
-/**
- * Joins batches into one. It gets the `order` of the last, which must not overtake free batches that arrived before it.
- */
+/** Joins batches into one, with the `order` of the last, which must not overtake free batches that came before it. */
 function merged(batches: readonly QueuedBatch[]): QueuedBatch {
   const last = batches.at(-1) as QueuedBatch
   if (batches.length === 1) return last

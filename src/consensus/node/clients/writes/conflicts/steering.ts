@@ -51,9 +51,7 @@ export class Steering implements TurnPart {
   #rankedMs = 0
   #avoided = { row: -1, untilMs: 0 }
   readonly #full = new FullForwarding()
-  /**
-   * When execution last had nothing to do, in ms. An instance that was committed by then was waiting for dependencies.
-   */
+  /** When execution last had nothing to do. An instance that was committed by then was waiting for dependencies. */
   #idleMs = 0
   #commands = 0
 

@@ -14,10 +14,7 @@ export interface AllowancesParts extends Pick<MemberParts, 'arm'> {
   readonly grants: GrowthGrants
 }
 
-/**
- * The growth of the state that a group of this size asks for at first, in bytes. Ordinary commands and the scripts of
- * job queues need less.
- */
+/** The bytes of growth of the state that a group first asks for. Ordinary commands and job queue scripts need less. */
 function usualGrowth(bytes: number, commands: number): number {
   return (16 << 10) + 4 * bytes + 512 * commands
 }

@@ -17,7 +17,7 @@ type NewerWritesOptions = Pick<PartOptions, 'clock' | 'requestTimeoutMs'> & { re
 
 /**
  * Knows when the newest write of each key arrived, so that a write which has waited overwrites nothing that its client
- * has written after giving up on it . It records only while writes wait. A key is the lower 32 bits of its hash, so a
+ * has written after giving up on it. It records only while writes wait. A key is the lower 32 bits of its hash, so a
  * collision can only refuse a write.
  */
 export class NewerWrites implements WriteListener {

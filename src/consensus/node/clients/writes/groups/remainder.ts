@@ -3,10 +3,7 @@ import { GroupReader } from '../../../../execution/group-reader.ts'
 import { encodeGroup } from '../../../../execution/groups.ts'
 import { MergedResults, type Status } from '../../../../execution/results.ts'
 
-/**
- * After a group has halted for lack of growth, the next attempt asks for this multiple of the growth of the state that
- * is known to be needed.
- */
+/** After a halt for lack of growth, the next attempt asks for this multiple of the growth known to be needed. */
 const GROWTH_FACTOR = 4
 
 /** The size of the length field before each command. */
@@ -22,9 +19,7 @@ export class Remainder {
   neededGrowth = 0
   /** Whether the last attempt had too little room for a reply. */
   lacksReplyRoom = false
-  /**
-   * Whether the next command takes an element from a queue, and needs the workers' reserve above the memory limit.
-   */
+  /** Whether the next command takes an element from a queue, and needs the workers' reserve above the memory limit. */
   isMove = false
   readonly #sessionId: Uint8Array
   readonly #first: number

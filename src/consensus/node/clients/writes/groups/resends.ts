@@ -14,10 +14,7 @@ import type { WorkShares } from './work-shares.ts'
 
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
 
-/**
- * A group that needs much work waits for its turn for this many request timeouts, as it would in the log behind long
- * commands.
- */
+/** A group that needs much work waits this many request timeouts for its turn, as it would behind long commands. */
 const SHARE_TIMEOUTS = 10
 
 export interface ResendsParts {
@@ -57,9 +54,7 @@ export class Resends {
   readonly #streams = new Map<string, OpenStream>()
   /** The streams that may have parked groups. Those that wait for their share of work take turns in this order. */
   readonly #stalled = new Set<OpenStream>()
-  /**
-   * The writes that have halted for lack of work, and of which nothing has executed, in roughly the order of arrival.
-   */
+  /** The writes that have halted for lack of work before anything executed, roughly in order of arrival. */
   readonly #unserved = new Set<Entry>()
 
   constructor(member: ResendsParts, options: ResendsOptions) {
@@ -71,7 +66,6 @@ export class Resends {
     return this.#stalled.size > 0
   }
 
-  /** The entries that wait for an attempt. */
   get parked(): Entry[] {
     return [...this.#stalled].flatMap(({ entries }) => entries.filter(({ isParked }) => isParked))
   }
@@ -279,9 +273,7 @@ export class Resends {
     this.#options.settle(entry, { outcome: 'done', results: (entry.remainder as Remainder).finish(rest) })
   }
 
-  /**
-   * @param isComplete whether all commands of the group have run, so that the attempts behind it in the stream can run
-   */
+  /** @param isComplete whether all commands of the group have run, so that the later attempts in its stream can run */
   #remove(entry: Entry, isComplete: boolean): void {
     const { stream } = entry
     if (stream === null) return
