@@ -4,7 +4,7 @@ import type { Client } from '../../../../../src/client/client.ts'
 import { connect, jsonMachine, type View } from '../../../../../src/index.ts'
 import { dataCommand } from '../../../../../src/store/encoding/data-command.ts'
 import { type TestCluster, testCluster } from '../../../../../src/testing/index.ts'
-import { type Sites, withSites } from '../../../../support/sites/sites.ts'
+import { ROUND_TRIP_MS, type Sites, withSites } from '../../../../support/sites/sites.ts'
 import { Failure } from '../../../../verify/simulator/applications/redis-client.ts'
 
 const test = suite('keys with a TTL while the agreed time is unknown')
@@ -123,6 +123,31 @@ test('in a pipeline of bounded Redis reads, only those of due keys fail', () =>
     assert.equal(await read('due', 'live'), ['LOADING', '1'])
     assert.equal(await read('live due', 'live none'), ['LOADING', ['1', null]])
   }))
+
+for (const [network, roundTripMs] of Object.entries({ 'on a LAN': LAN, 'across regions': ROUND_TRIP_MS })) {
+  for (const keys of [
+    ['other', 'k'],
+    ['k', 'other'],
+  ]) {
+    test(`bounded Redis reads of ${keys.join(' and ')} keep their bound while k is written, ${network}`, () =>
+      withSites(
+        async ({ sites, sleep, network }) => {
+          const [writer, reader] = [sites[0].redis(), sites[2].redis()]
+          const read = () => reader.pipeline(keys.map((key) => ['GET', key]))
+          await writer.call('MSET', 'other', 'new', 'k', 'old')
+          await sleep(1000)
+          await reader.call('READONLY')
+          await read()
+          await sleep(500)
+          network.cut(0, 2)
+          await writer.call('SET', 'k', 'new')
+          await sleep(20)
+          assert.equal(await read(), ['new', 'new'])
+        },
+        { roundTripMs, redis: { localMaxAgeMs: 10 } },
+      ))
+  }
+}
 
 for (const stepMs of [0, -HOUR_MS]) {
   test(`a member that is cut off counts a suspension, after its clock was stepped by ${stepMs} ms`, () =>
