@@ -170,7 +170,10 @@ export class AgreedTime {
     const [timeMs, { atMs, aheadMs, ownMs }] = [this.now(), this.#last]
     if (timeMs !== null || atMs === Number.NEGATIVE_INFINITY) return timeMs
     const suspendedMs = Math.max((this.#ownMs as number) - ownMs, 0)
-    return Math.ceil(atMs + aheadMs + withMargin(this.#options.clock.now() - atMs + suspendedMs))
+    const [nowMs, next] = [this.#options.clock.now(), this.#next]
+    // Only the clocks of the peers show a pause that has stopped both local clocks, as that of a virtual machine does.
+    const candidateMs = next === null ? 0 : next.sinceMs + next.aheadMs + withMargin(nowMs - next.sinceMs)
+    return Math.ceil(Math.max(atMs + aheadMs + withMargin(nowMs - atMs + suspendedMs), candidateMs))
   }
 
   /** Whether the time is unknown only because too few clocks have been sampled, as after a start. */

@@ -205,6 +205,26 @@ for (const [name, finds] of Object.entries(FINDS)) {
       ))
   }
 
+  test(`${name} finds no due key at a member whose clocks have both stood still, as in a paused virtual machine`, () =>
+    withSites(
+      async (cluster) => {
+        const { sites, sleep } = cluster
+        const [{ process }, db] = [sites[0], await sites[0].library()]
+        await sleep(1000)
+        await Promise.all([db.put('due', '1', { ttlMs: 1600 }), db.put('live', '1', { ttlMs: 9000 })])
+        process.sleep()
+        await sleep(1500)
+        process.wallOffMs -= 1500
+        process.resume()
+        await sleep(600)
+        const startMs = process.now()
+        assert.ok(await finds(cluster, db, 'live'))
+        assert.ok(process.now() - startMs < 50, `${process.now() - startMs} ms`)
+        assert.not(await finds(cluster, db, 'due'))
+      },
+      { roundTripMs: LAN },
+    ))
+
   test(`${name} waits only briefly if no member will know the time, and the estimate expires no key`, () =>
     withSites(
       async (cluster) => {
