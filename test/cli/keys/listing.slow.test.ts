@@ -106,6 +106,18 @@ test('watch prints the type of a key whose value is omitted', async () => {
   assert.match(json.stdout, '{"put":"typed/a","type":"hash","omitted":true}\n')
 })
 
+test('watch says that a prefix with * is no pattern, and watches the keys that have it', async () => {
+  await Promise.all([store.put('star*1', 'a'), store.put('star1', 'b')])
+  const [starred, plain] = ['star*', 'star'].map(
+    (prefix) => new Cli(['watch', prefix, '--present'], { env: env() }),
+  ) as [Cli, Cli]
+  await Promise.all([starred.says(/star\*1\ta\n/), plain.says(/star1\tb\n/)])
+  await Promise.all([starred.kill('SIGINT'), plain.kill('SIGINT')])
+  assert.is(starred.stdout, 'put\tstar*1\ta\n')
+  assert.is(starred.stderr, 'epaxos: watch: PREFIX is not a pattern, so the keys must contain its *\n')
+  assert.is(plain.stderr, '')
+})
+
 test('watch prints what changes, also when its replica is gone, and ends with 0 by Ctrl-C', async () => {
   await store.put('seen/a', 'old')
   const text = new Cli(['watch', 'seen/', '--present'], { env: env() })

@@ -84,6 +84,26 @@ test('an operator finds failed timers with their errors and stacks, and retries 
   }
 })
 
+test('a timer of format 18 that is later than the last valid date is listed with its number', async () => {
+  const keys = () => ['far']
+  const { create } = jsonMachine({
+    set: { keys, update: (tx: Tx) => tx.schedule('far', Number.MAX_SAFE_INTEGER, 'set') },
+  })
+  const machine = () => {
+    const store = create()
+    const useVersion = store.versioning.useVersion.bind(store.versioning)
+    store.versioning.useVersion = (version) => useVersion({ ...version, format: 18 })
+    return store
+  }
+  const replicas = await Replicas.open({ count: 1, machine })
+  try {
+    await fetch(`${replicas.url(0)}/call/set`, post([]))
+    assert.is((await runCli(['timers', '--url', replicas.url(0)])).stdout, 'far\t9007199254740991\tset()\tpending\n')
+  } finally {
+    await replicas.close()
+  }
+})
+
 function post(args: readonly unknown[]): RequestInit {
   return { method: 'POST', body: JSON.stringify(args) }
 }
