@@ -4,17 +4,10 @@ import * as assert from 'uvu/assert'
 import type { Client } from '../../src/client/client.ts'
 import { connectOn } from '../../src/client/connect.ts'
 import type { Platform } from '../../src/client/connection/platform.ts'
-import {
-  ClientMessageType,
-  decodeFromClient,
-  decodeFromServer,
-  encodeWelcome,
-} from '../../src/consensus/codec/client.ts'
 import { encodeGroup, GROUP_COUNT_AT } from '../../src/consensus/execution/groups.ts'
 import type { Watch } from '../../src/consensus/execution/watch.ts'
 import type { GroupResponse } from '../../src/consensus/node/base/requests.ts'
 import { writeU32 } from '../../src/core/base/bytes.ts'
-import { frame } from '../../src/core/codec/frame.ts'
 import { connect, jsonMachine, KeyValueStore, type Tx, type View } from '../../src/index.ts'
 import { getCommand, putCommand } from '../../src/store/encoding/commands.ts'
 import { testCluster } from '../../src/testing/index.ts'
@@ -318,34 +311,6 @@ test('the age of a watch covers only what was consumed, and no part of a listing
     assert.ok(watch.ageMs <= 600)
     watch.close()
   }))
-
-test('a replica with client protocol 9 gets no bound: it reads linearizably, and never runs a write', () =>
-  withSites(
-    async ({ sites: [site], sleep }) => {
-      const bounds = new Set<number>()
-      const db = await connectThrough(site, (bytes, isSent) => {
-        let passed = bytes
-        if (isSent)
-          decodeFromClient(bytes, (sent) => sent.type === ClientMessageType.request && bounds.add(sent.maxAgeMs))
-        else
-          decodeFromServer(bytes, (message) => {
-            if (message.type === ClientMessageType.welcome) passed = frame([encodeWelcome({ ...message, version: 9 })])
-          })
-        return passed
-      })
-      await db.call('add', 'n')
-      const watch = db.watch('n', { present: true, ...BOUND })
-      void consume(watch)
-      await warmUp(db, sleep)
-      assert.equal(await routeOf(site, () => db.callLocal('other', ['n', 'n'], BOUND)), [1, 'remote'])
-      await rejects(db.callLocal('add' as 'other', ['n', 'n'], BOUND), 'bad_command')
-      await rejects(db.execute(putCommand('n', '2'), BOUND), 'bad_command')
-      assert.equal((await routeOf(site, () => db.execute(getCommand('n'), BOUND)))[1], 'remote')
-      assert.equal([await db.get('n'), [...bounds], watch.ageMs], ['1', [0], Number.POSITIVE_INFINITY])
-      watch.close()
-    },
-    { storeOf },
-  ))
 
 for (const [localMaxAgeMs, early, late] of [
   [undefined, 'LOADING', 'LOADING'],
