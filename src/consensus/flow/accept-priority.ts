@@ -6,7 +6,7 @@ interface AcceptShare {
   readonly maxMs: number
 }
 
-/** The share against the turns of a replica, whose pauses delay every client and peer. */
+/** The share against a replica's turns, the passes of its main loop. Pausing them delays every client and peer. */
 export const BEFORE_TURNS: AcceptShare = { factor: 1, maxMs: 50 }
 
 /** The share against the input of heavy connections, which are those with much work. */

@@ -9,12 +9,12 @@ const MIN_LIMIT = 1 << 20
 const MAX_LIMIT = 64 << 20
 
 /**
- * Work is estimated from the size of commands. If their results are larger, the limit falls that many times faster and
- * further, up to this factor.
+ * Work is estimated from the size of commands. If their results are n times as large, the limit on work falls n times
+ * faster and further. This is the largest n.
  */
 const MAX_UNDERESTIMATE = 32
 
-/** A flight is the time from the proposal of a batch to its execution. This is the weight of the latest in averages. */
+/** A flight is the time from the proposal of a batch to its execution. Averages give the latest this weight. */
 const FLIGHT_WEIGHT = 0.25
 
 /** Flights below this fraction of the target raise the limit; between it and the target the limit stays. */
@@ -32,8 +32,8 @@ export type Gate = (isIdle: boolean) => boolean
  * client has given up, so only a short flight time keeps the work useful: the limit on work in flight adapts to the
  * flight time that it causes. Queued commands are refused if they would wait too long.
  *
- * The writes of an admitted burst must all execute, but its reads are skipped once no client waits for them. That can
- * take ten request timeouts, because only a tenth of a long command counts against them.
+ * The writes of an admitted burst must all execute, but its reads are skipped once no client waits for them. A client
+ * may wait for ten request timeouts, because only a tenth of a long command's duration counts as waiting time.
  */
 export class Admission {
   /** A command that has been queued for this long is refused instead of proposed, so it is certainly not applied. */
@@ -81,7 +81,7 @@ export class Admission {
     return running < this.#limit && this.#gate(running === 0)
   }
 
-  /** Whether a new command must be refused. `oldestMs` is when the oldest queued one arrived; `nowMs` if none is. */
+  /** Whether a new command must be refused. `oldestMs` is when the oldest queued command arrived, or else `nowMs`. */
   refuses(waitingWork: number, oldestMs: number, nowMs: number): boolean {
     if (nowMs - oldestMs > this.maxWaitMs) return true
     if (waitingWork <= FREE_WORK) return false

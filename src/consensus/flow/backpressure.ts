@@ -6,12 +6,12 @@ const MAX_DELAY_MS = 500
 /** The event loop is saturated if it was idle for less than half of a period of at least this length. */
 const PERIOD_MS = 100
 
-/** That measurement expires, because a member that is suspended or has ended makes no new one. */
+/** A measured saturation expires after this time, because a suspended or stopped member measures nothing new. */
 const VALID_MS = 2000
 
 /** Detects that a member's journal or execution does not keep up. A commit that is late on its link does not count. */
 export class Backpressure {
-  /** The journal's last value at the time `#journalMs`; then the count of batches that the core has deferred so far. */
+  /** The number of the last journal write as of `#journalMs`; and how many peer messages were dropped for overload. */
   #number = 0
   #journalMs = 0
   #deferred = 0

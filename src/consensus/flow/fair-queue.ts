@@ -4,28 +4,28 @@ import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_WORK, WORK_PER_MS } from './work.ts
 /** After this long, a waiting connection is overdue whatever its debt. The scheduler pauses for no longer either. */
 export const MAX_WAIT_MS = 1000
 
-/** Input counts as at most this old. Otherwise a deep pipeline would get all quanta that are given by age. */
+/** Input counts as at most this old. Otherwise a deep pipeline would always win by age (see {@link FairQueue}). */
 const MAX_AGE_MS = 1000
 
 /** Half of the work is given by debt, and half by age. This is the most by which one half may be ahead of the other. */
 const MAX_LEAD_WORK = 1000 * WORK_PER_MS
 
 /**
- * Why a connection gets a quantum: it has the least `debt`, the oldest input (`age`), input that is old and keeps
+ * Why a connection may submit work: it has the least `debt`, the oldest input (`age`), input that is old and keeps
  * arriving (`growth`), or it is `overdue`. All but `debt` count towards the half of the work that is given by age.
  */
 export type Reason = 'debt' | 'age' | 'growth' | 'overdue'
 
 /** What the scheduler knows of a connection. */
 export class Contender {
-  /** Called with the work of the quantum that the connection waits for; null if it does not wait. */
+  /** Called with its next quantum, the amount of work that the connection may submit; null if it does not wait. */
   onQuantum: ((work: number) => void) | null = null
   /** Since when it waits, in ms. */
   sinceMs = 0
   /** When it last had a quantum, in ms. */
   quantumMs = Number.NEGATIVE_INFINITY
   readonly input: InputAge = new InputAge()
-  /** Whether its port refuses input that has waited for too long. */
+  /** Whether its port, the server of its protocol, refuses input that has waited for too long. */
   hasDeadline = false
   /** Whether none of its commands has a known cost yet, so that those of other new connections predict it. */
   isNewcomer = true
@@ -43,8 +43,8 @@ export class Contender {
   /** The predicted work that it has submitted while it was heavy, and that has no response yet. */
   heavyWork = 0
   /**
-   * Virtual times, which advance by the work charged to it: by all of it, and by that of its quanta by age. Its debt is
-   * how far `finish` is ahead of the virtual time of the queue.
+   * Virtual times. `finish` advances by all work charged to the connection, and `finishByAge` by the work that it was
+   * given by age. Its debt is how far `finish` is ahead of the virtual time of the queue.
    */
   finish = 0
   finishByAge = 0
@@ -116,7 +116,7 @@ export class FairQueue {
   /**
    * Returns the connection with the oldest input. Ties go to the least debt from quanta by age. For `growth`, the time
    * that input has kept arriving counts twice: a bulk loader only slows down while it waits, whereas the backlog of an
-   * application grows. So does that of an endless stream, which is why only half of this work is given that way.
+   * application grows. An endless stream's backlog grows too, so `growth` gets only half of the work given by age.
    */
   #oldest(nowMs: number, reason: Reason): Contender {
     let [best] = this.waiting as Iterable<Contender> as [Contender]

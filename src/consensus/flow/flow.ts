@@ -9,7 +9,7 @@ import { LIGHT_WORK, UNIT_NS } from './work.ts'
  */
 const LIGHT_REQUESTS = 8
 
-/** Unparsed input is taken to have as many commands as the last request, if their size is then within these bounds. */
+/** Unparsed input is assumed to have as many commands as the last request, within these bounds on a command's size. */
 const MIN_COMMAND_BYTES = 32
 const MAX_COMMAND_BYTES = 1024
 
@@ -26,9 +26,9 @@ const PEAK_KEPT = 1 - 1 / 256
 export const GIVE_UP_MS = 500
 
 /**
- * One connection's interface to the scheduler. Before its port parses input, it asks for a quantum: the work that it
- * may submit. A light connection, which has little work waiting and in flight, gets one at once, and a heavy one
- * queues. The work of input is predicted from the last commands, and charged when the response is known.
+ * One connection's interface to the scheduler. Before a port (a protocol's server) parses input, it asks for a quantum:
+ * the work that it may submit. A light connection, which has little work waiting and in flight, gets one at once, and a
+ * heavy one queues. The work of input is predicted from the last commands, and charged when the response is known.
  */
 export class Flow {
   /** The most work that the state machine has metered for one recent request, in ns. Only this class changes it. */
@@ -39,7 +39,7 @@ export class Flow {
   #isHeavy = false
   #flightWork = 0
   #lastCommands = 1
-  /** The requests that have arrived in this iteration of the event loop, or during a wait; and the iteration. */
+  /** The requests that have arrived in this iteration of the event loop, or during a wait; and which iteration. */
   #recentRequests = 0
   #iteration = 0
   /** The work that the state machine has metered since the last response, in ns, and the commands that caused it. */

@@ -1,4 +1,4 @@
-/** Input joins the last mark if it is at most this much younger: in ms, and as a fraction of the oldest input's age. */
+/** Input joins the last {@link Mark} if it is at most this much younger: in ms, or as a fraction of the oldest age. */
 const MIN_STEP_MS = 10
 const STEP_FRACTION = 1 / 8
 
@@ -9,8 +9,8 @@ interface Mark {
 }
 
 /**
- * How long the input of a connection has waited for quanta. It does not age in between, when it waits for a response,
- * for memory or for its own client. The marks grow with the logarithm of the age, and go when their input is parsed.
+ * How long the input of a connection has waited for the scheduler. Waits for a response, for memory or for the client
+ * do not count. The number of marks is logarithmic in the age, and a mark is dropped once its input is parsed.
  */
 export class InputAge {
   /** The size of all input so far. The owner adds to it. */
@@ -47,7 +47,7 @@ export class InputAge {
     return first === undefined ? 0 : (this.#stoppedMs ?? nowMs) - first.atMs
   }
 
-  /** How much older that is than the newest input. */
+  /** How much older the oldest input is than the newest. */
   get spanMs(): number {
     return (this.#marks.at(-1)?.atMs ?? 0) - (this.#marks[0]?.atMs ?? 0)
   }

@@ -6,13 +6,13 @@ import { less } from './miscounts.ts'
 import { type PipelineRoom, Scheduler } from './scheduler.ts'
 import { Uploads, type WriteRoom } from './uploads.ts'
 
-/** The memory of an idle connection: its socket, its streams and the objects of its port. */
+/** The memory of an idle connection: its socket, its streams and the objects of its port (its protocol's server). */
 export const CONNECTION_BYTES = 8 << 10
 
 /** The additional memory of a connection with TLS: the state and the buffers of OpenSSL. */
 export const TLS_BYTES = 48 << 10
 
-/** An account of at most this many bytes is small: it never waits behind a larger one. */
+/** An account is one client's part of the budget. Up to this size it is small, and never waits behind a large one. */
 export const SMALL_ACCOUNT_BYTES = 96 << 10
 
 /**
@@ -83,8 +83,8 @@ export class Account {
   /** Whether it ended its input so long after its last request that it has given up, rather than half-closed. */
   hasEndedLate = false
   /**
-   * Whether it has ended while it waited for long, and may have written at another replica since. Its requests that
-   * have not been proposed are then dropped.
+   * Whether the client has ended its input after a long wait, and may have written at another replica since. Its
+   * requests that have not been proposed are then dropped.
    */
   hasLeft = false
   /** Null for an account of the replica itself, which cannot be disconnected, and after {@link close}. */
@@ -112,8 +112,8 @@ export class Account {
 
   /**
    * Reserves more bytes, before they are read or allocated. Returns false if there is no room: the reservation then
-   * waits, and `onGranted` is called in a later turn, when the bytes have been added. It must not throw. A further call
-   * replaces the waiting reservation, and keeps its place.
+   * waits, and `onGranted` is called in a later turn, when the bytes have been added. `onGranted` must not throw. A
+   * further call replaces the waiting reservation, and keeps its place.
    *
    * @param bodyBytes the size of the request that the bytes are for, if any. Call {@link uploaded} at its end.
    */
@@ -133,7 +133,7 @@ export class Account {
 
   /**
    * Adds bytes that are in memory already. It never waits. If the connections then hold more than the limit, the
-   * largest are disconnected before it returns, possibly this one.
+   * largest are disconnected before it returns, possibly this account's.
    */
   take(bytes: number): void {
     if (!this.isClosed) this.#budget.take(this, bytes)
@@ -169,7 +169,7 @@ export class Account {
  * limit, less one reply of the largest size, is divided into eight parts. Ordinary reservations may fill only four, the
  * shared ones. The rest is kept so that something can always progress:
  *
- * - One account at a time may overdraw the shared parts, to complete its request. So half-read ones cannot deadlock.
+ * - One account at a time may overdraw the shared parts, to complete its request. So partial requests cannot deadlock.
  * - One reply of the largest size may be built until six parts are in use.
  * - Small accounts, such as those of health checks, may use the budget up to its limit.
  *
@@ -210,7 +210,7 @@ export class MemoryBudget {
   #idleBytes = 0
   #connectionBytes = 0
   /**
-   * The one account that may exceed the shared parts, and by how much it has. It loses that right once it has released
+   * The one account that may exceed the shared parts, and its excess in bytes. It loses that right once it has released
    * half of the excess.
    */
   #overdrawer: Account | null = null

@@ -3,7 +3,7 @@ import type { LoopClock } from '../base/clock.ts'
 /** The work that a task starts is done within this many iterations of the event loop. */
 const EFFECT_ITERATIONS = 4
 
-/** If one of those iterations takes this long, further tasks pause. */
+/** A rest is a time in which no task runs. It follows if an iteration with the work of a task takes this long. */
 const LONG_MS = 50
 const MAX_REST_MS = 1000
 

@@ -5,15 +5,15 @@ import { type Contender, FairQueue, MAX_WAIT_MS, type Reason } from './fair-queu
 import { RestingTasks } from './rests.ts'
 import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from './work.ts'
 
-/** The quantum of a connection without competitors. */
+/** A quantum is the work that a connection may submit at once. This is its size without competitors. */
 const MAX_QUANTUM_WORK = 8 << 20
 
-/** The window holds the work of this many disk syncs: one is being written, one waits for it, and one is prepared. */
+/** The work in flight may fill this many disk syncs: one is being written, one waits for it, and one is prepared. */
 const SYNC_FACTOR = 3
 
 /**
- * An HTTP or WebSocket request is refused if both it and its connection have waited longer for a quantum, because a
- * paused socket hides a close.
+ * An HTTP or WebSocket request is refused if both it and its connection have waited longer than this for a quantum. Its
+ * client may have left, which a paused socket does not show.
  */
 const MAX_DEFERRED_MS = 2000
 export const OVERDUE = 'the request has waited too long for its turn'
@@ -27,10 +27,10 @@ export interface PipelineRoom {
 }
 
 /**
- * Decides whose input is parsed next, for all ports. A light connection, which has little work, is served at once.
- * Heavy connections wait in the {@link FairQueue} with their input unparsed. Each gets a quantum, an amount of work
- * that it may submit, and the quanta of one iteration of the event loop form a slice. Heavy connections have only a
- * window of work in flight together, so that the later queues, which serve in order of arrival, stay short.
+ * Decides whose input is parsed next, for all client protocols. A light connection, which has little work, is served at
+ * once. Heavy connections wait in the {@link FairQueue} with their input unparsed. Each gets a quantum, an amount of
+ * work that it may submit, and the quanta of one iteration of the event loop form a slice. Heavy connections have only
+ * a window of work in flight together, so that the later queues, which serve in order of arrival, stay short.
  *
  * A connection is charged for work, not for time, so a garbage collection is charged to no client. Replies, pushes,
  * commands that have begun, logins and health checks need no quantum. Input that has waited never runs after an outage,
@@ -39,9 +39,9 @@ export interface PipelineRoom {
  * The scheduler does not prevent these delays:
  *
  * - A slow write executes at every replica, and delays the clients of each.
- * - Many light connections cost a small request one round of them.
- * - The first round of a crowd has no known cost, and is admitted as a whole. Its reads can make the replica lag. A new
- *   connection that is taken for heavy waits behind the new ones before it.
+ * - A small request waits until each of the other light connections has been served once.
+ * - The first requests of many new connections have no known cost, and are all admitted. Their reads can make the
+ *   replica lag. A new connection that is taken for heavy waits behind the new ones before it.
  * - After an expensive command, a pipeline goes in small groups until its first response. Beside bulk loaders, that
  *   command can delay the next ones of its connection by a second.
  * - Unparsed input has no keys yet, so pipelines on contended keys slow down those on other keys.
@@ -74,7 +74,7 @@ export class Scheduler {
   #lightWork = 0
   /** The work of the quanta since the last slice began. */
   #spentWork = 0
-  /** The work of the requests since then that were taken for light, and were not. */
+  /** The work of the requests that were taken for light but were not, since the last slice began. */
   #misjudgedWork = 0
   /** When the last slice began; and the time and the idle time at the last quantum. All are in ms. */
   #sliceMs = 0
@@ -160,7 +160,7 @@ export class Scheduler {
   /**
    * Charges the work of a request that has its response, and of which `heavyWork` was counted as in flight.
    *
-   * @param reason that of the quantum in which it was submitted
+   * @param reason why the connection got the quantum in which it submitted the request
    */
   charge(contender: Contender, work: number, heavyWork: number, reason: Reason | null): void {
     contender.heavyWork -= heavyWork
@@ -208,7 +208,7 @@ export class Scheduler {
     return this.#spend(contender, reason, work)
   }
 
-  /** Counts a quantum against the slice, and returns its work. Unlike {@link #grant}, it leaves a stall in place. */
+  /** Counts a quantum against the slice, and returns its work. Only {@link #grant} also resets `#isStalled`. */
   #spend(contender: Contender, reason: Reason | null, work: number): number {
     const spentWork = Math.min(contender.inputWork, Math.max(work, contender.extraWork))
     this.#spentWork += spentWork

@@ -7,10 +7,9 @@ const IDLE_FRACTION = 1 / 2
 const MAX_SYNC_MS = 30
 
 /**
- * Estimates the part of a flight that the disks of a quorum take. Under load, the duration of a flight or of a sync
- * mostly shows the queues, so a window of work in flight that followed it would grow without end. The time for which
- * the event loop is idle during a flight does not: it falls when the window grows, and is 0 if a larger one would only
- * add delay.
+ * Estimates the part of a flight that the disks of a quorum take, to size the window of work in flight. Under load, the
+ * duration of a flight or of a sync mostly shows the queues, so a window that followed it would grow without end. The
+ * event loop's idle time during a flight falls when the window grows, and is 0 if a larger window would only add delay.
  *
  * Peers that are short of CPU time look like slow disks, and enlarge the window too.
  */

@@ -1,15 +1,15 @@
 import type { LoopClock } from '../base/clock.ts'
 import { less } from './miscounts.ts'
 
-/** One upload is admitted in this time even without room, so that smaller writes cannot keep all of them out. */
+/** An upload is a large request. One is admitted this often even without room, so small writes cannot starve them. */
 const MAX_GAP_MS = 500
 
 /** The iterations of the event loop that a prompt upload may need, because a new socket buffers only part of it. */
 const READ_ITERATIONS = 16
 
 /**
- * The bytes that the queue of writes can take without refusing any, and the time from proposal to execution, in which
- * it can take as many again.
+ * The bytes that the queue of writes can take without refusing any; and the time from proposal to execution, after
+ * which the queue can take as many bytes again.
  */
 export interface WriteRoom {
   readonly bytes: number
@@ -56,7 +56,7 @@ export class Uploads {
     this.#admittedMs = nowMs
     this.bytes += bytes
     // A slow upload counts against the room only for `flightMs`. Even so, uploads start no faster than the queue takes
-    // them. That time passes in steps, each in its own iteration of the event loop, so that a busy replica does not
+    // them. `flightMs` passes in steps, each in its own iteration of the event loop, so that a busy replica does not
     // take prompt uploads for slow ones.
     const stepMs = Math.min(room.flightMs + 10, MAX_GAP_MS) / READ_ITERATIONS
     const wait = (steps: number): void => {
@@ -76,7 +76,7 @@ export class Uploads {
     }
   }
 
-  /** Ends the client's upload, if it has one. Even a refused one counts for this whole iteration. */
+  /** Ends the client's upload, if it has one. Even a refused upload counts until the event loop's next iteration. */
   end(client: Uploader): void {
     const upload = this.#admitted.get(client)
     if (upload !== undefined) this.#clock.soon(() => this.#release(upload))

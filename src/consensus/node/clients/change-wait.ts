@@ -4,7 +4,7 @@ import type { Listeners } from '../base/listeners.ts'
 import type { NotReady } from '../base/not-ready.ts'
 import { OUTAGE_SILENCE_MS, type Resume } from '../base/requests.ts'
 
-/** Requests wait until a change of epoch has lasted this long, or half of the request timeout if that is less. */
+/** Requests wait until a change of epoch (of membership) has lasted this long, or half the request timeout if less. */
 const MAX_WAIT_MS = 1000
 
 /** How often the waiters are checked for an expired limit or a client that has left, in ms. */
@@ -74,7 +74,7 @@ export class ChangeWait {
 
   /**
    * Whether the replica is not ready only because of a recent change, so that its clients should wait rather than fail
-   * over. That ends after {@link OUTAGE_SILENCE_MS}, when they may have failed over anyway.
+   * over. That ends after {@link OUTAGE_SILENCE_MS}, when the clients may have failed over anyway.
    */
   get isChanging(): boolean {
     if (this.sinceMs === Number.NEGATIVE_INFINITY) return false
@@ -101,7 +101,7 @@ export class ChangeWait {
     this.#stops = [clock.every(CHECK_MS, this.#wakeSoon), listeners.turn.add(() => this.isChanging || this.#wakeSoon())]
   }
 
-  /** Waiters are resumed after the pending I/O: outside the current turn, and when the ports know who has just left. */
+  /** Waiters are resumed after the pending I/O: outside the current turn, once the servers know who has just left. */
   readonly #wakeSoon = (): void => {
     if (this.#isWakeDue || this.#waiters.length === 0) return
     this.#isWakeDue = true
@@ -120,7 +120,7 @@ export class ChangeWait {
       else resume(node.notReady)
     }
     if (this.#waiters.length === 0) for (const stop of this.#stops.splice(0)) stop()
-    // Between two epochs there is no turn that would flush the refusals.
+    // Responses are flushed after each turn, a pass of the member's main loop. Between two epochs no turn runs.
     listeners.turn.emit()
   }
 }

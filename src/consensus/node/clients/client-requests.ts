@@ -61,7 +61,7 @@ export interface ServingParts {
   /** While the disk is full, the member is suspended, and serves only stale reads. */
   readonly state: { readonly isSuspended: boolean }
   arm(): void
-  /** Returns an id that no replica has used before, for a stream that orders the groups of one client. */
+  /** Returns an id that no replica has used before, for a stream that orders the groups (requests) of one client. */
   newChain(): number
 }
 
@@ -76,9 +76,9 @@ interface Availability {
  * The single entry point of client requests into a replica, across all its epochs. A request is refused here, waits for
  * a change of epoch, or is passed to the parts of the current epoch. The response returns in this order:
  * - An instance of this replica executes, or the core reports that a read may bypass the log.
- * - A turn produces the response, within its budget. If the epoch ends first, the next one takes over the request.
+ * - A turn, one pass of the main loop, produces the response. If the epoch ends first, the next epoch takes over.
  * - The response is counted for the metrics.
- * - The port's `respond` encodes it, and the port flushes at the end of the turn.
+ * - The port, which is the server of the client's protocol, encodes it in `respond`, and flushes after the turn.
  */
 export class ClientRequests extends RequestEntry {
   readonly #replica: Availability
@@ -139,8 +139,8 @@ export class ClientRequests extends RequestEntry {
       // The library would fail over if its ping, an empty stale read, were refused or delayed.
       if (mode === 'stale' && Buffer.compare(group, PING) === 0) return counted(PONG)
     }
-    // The replica's own writes, such as returning a popped element whose client has left, must not wait until it is
-    // ready, which it may never be.
+    // The replica's own writes, such as returning a popped element whose client has left, must not wait until the
+    // replica is ready, which it may never be.
     if (reason !== null && !(requester.origin === 'replica' && canPropose(reason)))
       return counted(notReadyRefusal(reason))
     const serving = this.#serving as ServingParts
@@ -174,7 +174,7 @@ export class ClientRequests extends RequestEntry {
   }
 
   /**
-   * Wraps the callback of a group of queries, such as listings. An epoch that ends refuses those instead of handing
+   * Wraps the callback of a group of queries, such as listings. An epoch that ends refuses queries instead of handing
    * them over, so they wait for the next epoch here.
    */
   #holdingAgain(group: Uint8Array, mode: ReadMode, respond: Respond, min: string, requester: Requester): Respond {
@@ -249,7 +249,7 @@ export class ClientRequests extends RequestEntry {
     nowMs: number,
     requester: Requester,
   ): void {
-    // A `min` read needs no quorum. A replica without a quorum would hold it in vain, waiting for the agreed time.
+    // A `min` read needs no quorum. A replica without a quorum would wait in vain for the members to agree on the time.
     const mayHold = mode !== 'min' || this.#replica.notReady === null
     const seemsExpired = () => mode !== 'min' && to.expiries.mayBeDue(group, Math.floor(this.#clock.wall()))
     if (!mayHold || !to.timeHold.mustHold(group, seemsExpired))

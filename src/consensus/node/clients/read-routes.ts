@@ -35,15 +35,15 @@ export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
   readonly freshness: Pick<Freshness, 'ageMs' | 'ask' | 'want'>
   /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */
   slotsOf(token: string): Vector
-  /** On a follower, which has no `core`: sends a group to a member. */
+  /** On a follower, which has no `core`: sends a group, the commands of one request, to a member. */
   readonly forward?: (group: Uint8Array, mode: NamedMode, respond: Respond, requester: Requester) => void
 }
 
 /**
  * Chooses how a member or a follower serves an admitted group. A key is due if its expiry time has passed, but no
  * command has removed it yet. The group takes the first way that its mode allows:
- * - **Local:** at once from the state, or once that has reached a token. A mode that bounds the age needs a state
- *   within its bound, and no due key.
+ * - **Local:** at once from the state, or once it has the writes that a read token names. A mode that bounds the age
+ *   needs a state within its bound, and no due key.
  * - **Quorum:** after asking the peers for the latest writes. A follower leaves this way and the next to a member.
  * - **Log:** as a write, behind the commands that expire its due keys.
  *
@@ -55,7 +55,7 @@ export class ReadRoutes {
   readonly staleReads: StaleReads
   readonly #member: ReadRoutesParts
 
-  /** @param staleBudget the budget per turn for stale reads */
+  /** @param staleBudget the budget for stale reads in each pass of the main loop */
   constructor(member: ReadRoutesParts, staleBudget: Budget) {
     this.#member = member
     this.reads = new Reads(member, (group) => this.#toLog(group))
@@ -121,7 +121,7 @@ export class ReadRoutes {
         return true
       }
       const isReady = this.#member.notReady === null
-      // Without the agreed time, a ready replica serves such a group as a linearizable read, which waits for that time.
+      // If the group needs the time while that is unknown, a ready replica makes it a linearizable read, which waits.
       if (isReady && expiries.stampTime() === null && asksForTime(group, machine)) return false
       // A group of several reads is served, and only its reads of due keys are sent again. A single read or a pipeline
       // is checked as a whole instead: the reads of a pipeline would wait for the due one anyway.

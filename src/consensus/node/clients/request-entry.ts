@@ -16,7 +16,7 @@ export abstract class RequestEntry {
   /** Whether a read that has found expired entries may ask to be repeated through the log. */
   protected repeatsReads = false
 
-  /** Takes a group, and calls `respond` once. A write has the mode `log`. `min` is the token of a `min` read. */
+  /** Takes a request, and calls `respond` once. A write has the mode `log`. `min` is the token of a `min` read. */
   route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
     const isWatching = isWatch(group)
     // A watch costs nothing while it waits, so it is charged only for its results.

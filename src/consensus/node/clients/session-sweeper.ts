@@ -36,11 +36,11 @@ export interface SweeperParts extends Pick<MemberParts, 'notReady'> {
 
 /**
  * A sweep is a command that frees what the sessions of an older generation hold, and begins a new generation. This is
- * the interval between sweeps while sessions are not full. Each sweep is a barrier for all commands.
+ * the interval between sweeps while sessions are not full. Each sweep interferes with all commands.
  */
 const GENERATION_MS = 5000
 
-/** Whether the sessions of one kind need a sweep. */
+/** Whether the sessions of one kind need a sweep. The kinds are sessions named by a replica, and by their client. */
 class SweepTrigger {
   /** The minimum usage since the last sweep. */
   #min: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
@@ -62,7 +62,7 @@ class SweepTrigger {
       numbers: Math.min(this.#min.numbers, kept.numbers),
       sessions: Math.min(this.#min.sessions, kept.sessions),
     }
-    // Writes are refused until the next sweep, which always frees results and numbers.
+    // Writes are refused until the next sweep, which always frees results and request numbers.
     if (isOverfull(kept, limits)) return true
     if (isLate) return isGenerationDue(kept, limits, this.#min) || isFull(kept, limits)
     return !this.#isFutile && isFull(kept, limits)

@@ -23,7 +23,7 @@ const MAX_CHECKS = 32
  * A quorum read of all keys. When it finishes, every write acknowledged before it started has executed here.
  *
  * This is a class so that all instances share one shape. An object literal with a getter has a new shape each time,
- * which made V8 deoptimize the whole turn, since that calls {@link finished}.
+ * which made V8 deoptimize the replica's whole main loop, which calls {@link finished}.
  */
 export class ReadOfAll implements OwnedRead {
   readonly lo = 0
@@ -78,7 +78,7 @@ export class Freshness implements TurnPart {
 
   /**
    * The local state may lack the writes that were acknowledged in the last `ageMs` ms; null before the first check. It
-   * includes suspensions of the machine, and a margin for its clock.
+   * includes suspensions of the host, and a margin for the error of its clock.
    */
   get ageMs(): number | null {
     return this.#fresh === null ? null : withMargin(this.#elapsed() - this.#fresh.elapsedMs)

@@ -2,8 +2,8 @@ import type { Vector } from '../../../../core/engine/engine.ts'
 import type { CoreHandle, ExecutedView } from '../../../../core/protocol/handle.ts'
 
 /**
- * The bounds of the period for which a written key stays hot, in ms. A longer one gains nothing, because older writes
- * have left the conflict index.
+ * The bounds of the period for which a written key stays hot, in ms. A longer period gains nothing, because older
+ * writes have left the conflict index.
  */
 const MIN_PERIOD_MS = 15
 const MAX_PERIOD_MS = 1000
@@ -36,7 +36,7 @@ export class HotKeys {
   /** The balance of failed attempts. Each one above 0 doubles the period. */
   #failures = 0
   #periodMs = MIN_PERIOD_MS
-  /** The executed prefixes at the start of the previous and of the current period, and when that began. */
+  /** The executed slot of each row when the previous and the current period began, and when the current one began. */
   #previous: Vector = []
   #current: Vector = []
   #sinceMs = Number.NEGATIVE_INFINITY

@@ -7,8 +7,8 @@ import type { Proposals } from '../writes/proposals.ts'
 import { ReadOfAll } from './freshness.ts'
 
 /**
- * In a new cluster, one member proposes the random key of the machine's hash tables. Each row waits this much longer
- * than the previous one before it does, to avoid conflicts.
+ * In a new cluster, one member proposes the random key of the machine's hash tables. To avoid conflicts, each member
+ * waits this much longer than the member with the previous id before it proposes a key.
  */
 const HASH_KEY_STAGGER_MS = 100
 
@@ -31,8 +31,8 @@ interface ReadinessParts extends MemberParts {
 /**
  * Decides whether a replica may serve clients. It must be connected to a quorum, and its own instances from before the
  * restart must be committed. Then it does a quorum read of all keys, so that all acknowledged writes have executed
- * here, and a trial write, which needs its journal and a quorum. Neither blocks other commands: a barrier would stall
- * the whole cluster while this replica has a slow disk or a slow network.
+ * here, and a trial write, which needs its journal and a quorum. Neither is a barrier, which interferes with all
+ * commands: that would stall the whole cluster while this replica has a slow disk or a slow network.
  *
  * In a new cluster, the trial write carries the random key of the machine's hash tables, and is a barrier. So a ready
  * replica has executed the key, and every command that it proposes follows the key on all replicas.
@@ -45,7 +45,7 @@ export class Readiness implements TurnPart {
   /** The last own slot that was found in the journal. */
   #slot = 0
   #stage: 'begins' | 'reads' | 'waits' | 'writes' | 'done' = 'begins'
-  /** When this replica stops waiting for the hash key of another, in ms. */
+  /** When this replica stops waiting for another member to propose the hash key, in ms. */
   #drawMs = 0
   #read: ReadOfAll | null = null
   #presumedUntilMs: number
@@ -65,7 +65,7 @@ export class Readiness implements TurnPart {
     this.#slot = this.#member.core.slot
   }
 
-  /** Called when the replica has fallen behind or is outvoted, and must catch up again. */
+  /** Called when the replica must catch up again: it has fallen behind, or its state differs from that of its peers. */
   restart(): void {
     this.abandon()
     this.#stage = 'begins'

@@ -8,9 +8,9 @@ const MAX_REPEATS = 16
 type Submit = (group: Uint8Array, respond: Respond, requester: Requester) => void
 
 /**
- * Wraps the callback of a group of reads. A read that has found expired entries has the status `crowded`, and as its
- * result a command that repeats it through the log. If the read is alone in its group, that command is submitted.
- * Otherwise the client gets only the status, and so sends the read again, alone.
+ * Wraps the callback of a group (request) of reads. A read that has found expired entries has the status `crowded`, and
+ * as its result a command that repeats it through the log. If the read is alone in its group, that command is
+ * submitted. Otherwise the client gets only the status, and so sends the read again, alone.
  */
 export function withRepeats(respond: Respond, requester: Requester, submit: Submit, left = MAX_REPEATS): Respond {
   return (response) => {

@@ -29,13 +29,13 @@ export interface StaleReadsParts extends Pick<ReadsParts, 'options' | 'arm'>, Pi
  */
 export class StaleReads implements TurnPart {
   readonly #member: StaleReadsParts
-  /** A separate budget per turn for stale reads, so that they neither starve other work nor are starved by it. */
+  /** Stale reads have their own budget per turn (main loop pass), so they neither starve other work nor are starved. */
   readonly #budget: Budget
   readonly #toLog: ToLog
   readonly #reader = new GroupReader()
   readonly #keys = new FootprintBuilder()
   readonly #applied: AppliedReads
-  /** The groups that did not fit in the budget of their turn. */
+  /** The groups, each the commands of one request, that did not fit in the budget of their turn. */
   readonly #waiting = new ReadQueue('reads', MAX_OPEN_READS)
   /** The groups whose results did not fit in the memory budget, and those of them that have room now. */
   readonly #large = new ReadQueue('large reads', MAX_OPEN_READS)

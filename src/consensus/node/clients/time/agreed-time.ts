@@ -2,12 +2,12 @@ import type { Clock } from '../../../base/clock.ts'
 import { withMargin } from '../../../base/staleness.ts'
 import type { Logger } from '../../base/logger.ts'
 
-/** Clocks that differ by more than this disagree, and a larger jump of the agreed time is not trusted. */
+/** Clocks that differ by more than this disagree, and a larger jump of the {@link AgreedTime} is not trusted. */
 export const TOLERANCE_MS = 200
 
 /**
  * The maximum error of the agreed time relative to the median of all clocks. So two members differ by at most twice
- * this; the remainder up to 200 ms, the bound on which locks rely, covers measurement errors.
+ * this; the remainder up to 200 ms, the bound on which locks with a TTL rely, covers measurement errors.
  */
 const MAX_ERROR_MS = 80
 
@@ -27,7 +27,7 @@ const FRESH_MS = 1000
 const SETTLE_MS = 1500
 
 /**
- * A heartbeat's timestamp is uncertain by half its round trip, unless that round trip is as long as the others. So a
+ * A heartbeat's timestamp is uncertain by half its round trip, unless that round trip is as short as earlier ones. So a
  * peer's clock is used only after several round trips, or after a short one.
  */
 const ENOUGH_TRIPS = 3
@@ -111,7 +111,7 @@ export interface AgreedTimeOptions {
  * - while their clocks are so far apart that another member, which reaches other peers, may compute a different time;
  * - after a measurement contradicts the previous time: then a clock has jumped, possibly the local monotonic one.
  *
- * One instance serves all consecutive epochs that have the same members.
+ * One object serves all consecutive epochs that have the same members.
  */
 export class AgreedTime {
   /** The last measurement is valid until this monotonic time, in ms; minus infinity if it failed. */
@@ -258,7 +258,7 @@ export class AgreedTime {
     this.#measuredMs = this.knownUntilMs = Number.NEGATIVE_INFINITY
   }
 
-  /** If the two local clocks diverge, the wall clock was set, or the machine was suspended with its monotonic clock. */
+  /** If the two local clocks diverge, the wall clock was set, or a suspension has stopped the monotonic clock. */
   #compareOwn(nowMs: number): void {
     const ownMs = this.#options.clock.wall() - nowMs
     const stepMs = ownMs - (this.#ownMs ?? ownMs)

@@ -8,20 +8,21 @@ import type { MemberParts, TurnPart } from '../../base/turn-part.ts'
 import type { Proposals } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
 
-/** If a member proposes nothing for this long although entries of its share are due, the next one takes them over. */
+/** If a member proposes nothing for this long while its share of the entries is due, the next member takes over. */
 const GRACE_MS = 500
 
-/** The pause after a refusal, and after an iteration that has found nothing for this member. */
+/** The pause after a refusal, and after an iteration over the due entries that has found none for this member. */
 const CHECK_MS = 10
 
 /**
- * After a round, the member pauses for this fraction of its duration, to leave CPU time for clients. A round that took
- * longer than {@link MAX_BUSY_MS} was mostly waiting for the network or for a majority.
+ * A round is one proposal for due entries. After it, the member pauses for this fraction of its duration, to leave CPU
+ * time for clients. A round that took longer than {@link MAX_BUSY_MS} was mostly waiting for the network or for a
+ * majority.
  */
 const REST = 0.8
 const MAX_BUSY_MS = 25
 
-/** The refusals of a round of expiries that are temporary. After any other, the same keys would be refused for ever. */
+/** The temporary refusals of a round that expires keys. After any other, the same keys would be refused for ever. */
 const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
 
 export interface DueRoundsParts extends Pick<MemberParts, 'notReady' | 'arm'> {
@@ -34,7 +35,7 @@ export interface DueRoundsParts extends Pick<MemberParts, 'notReady' | 'arm'> {
   readonly proposals: Pick<Proposals, 'submit'>
 }
 
-/** The commands that a member proposes as one group. */
+/** The commands that a member proposes as one group, like those of a client's request. */
 export interface Round {
   readonly commands: readonly Uint8Array[]
   readonly respond?: Respond
@@ -47,12 +48,12 @@ export interface Round {
  * may overlap.
  */
 export abstract class DueRounds<Entry> implements TurnPart {
-  /** The agreed time that had certainly passed at the last check, in ms since 1970. */
+  /** The time that had certainly passed at the last check, by the median of the members' clocks, in ms since 1970. */
   protected passedMs = 0
   readonly #member: DueRoundsParts
   readonly #origin: 'due' | 'timers'
   readonly #group = new GroupReader()
-  /** When a command that each member proposed for the entries last executed here, by row. */
+  /** When the last round of each member executed here, by row. */
   readonly #endedMs: number[]
   /** Whether anything was due at the last check. */
   #isDue = false
@@ -151,8 +152,8 @@ export abstract class DueRounds<Entry> implements TurnPart {
   }
 
   /**
-   * Called before a batch of the member in `row` executes. Returns whether its first or second group is a round:
-   * expiries may precede one.
+   * Called before a batch of the member in `row` executes. Returns whether its first or second group is a round. The
+   * first may be the commands that remove the round's expired keys.
    */
   executes(row: number, batch: Uint8Array): boolean {
     const group = this.#group

@@ -12,7 +12,7 @@ import type { AgreedTime } from './agreed-time.ts'
 import type { DueRoundsParts } from './due-rounds.ts'
 import { DueRounds, type Round } from './due-rounds.ts'
 
-/** The number of commands per round, which is one group of background expiries. Clients briefly wait for a round. */
+/** Expiries are commands that remove keys past their TTL. A round proposes this many, and briefly delays clients. */
 const ROUND = 200
 
 /** Members farther apart than this, in ms, complete fewer rounds, so their rounds are larger, up to a limit. */
@@ -22,15 +22,15 @@ const MAX_COMMANDS = 2000
 /** A round ends after the command that makes it longer than this. */
 const ROUND_BYTES = MAX_GROUP_BYTES / 4
 
-/** The limit for the expiries before a client's group. Both share a batch, with their headers and an allowance. */
+/** The limit for the expiries before a client's group (request). Both share a batch, with their headers and limits. */
 const MAX_BEFORE_BYTES = MAX_GROUP_BYTES - 1024
 
-/** The maximum number of expiry times that one turn checks. */
+/** The maximum number of expiry times that are checked for one round. */
 const MAX_CHECKS = 4000
 
 /**
- * An expiry that another member has proposed advances the time of this one by at most this much. Together with the
- * error of the agreed time, that stays within the 200 ms by which a key may expire early.
+ * An expiry that another member has proposed advances this member's time by at most this much. With the error of the
+ * agreed time, the median of the members' clocks, that stays within the 200 ms by which a key may expire early.
  */
 const MAX_LEAD_MS = 120
 
@@ -133,15 +133,15 @@ export class Expiries extends DueRounds<Uint8Array> {
     if (seenEntries === 0) return null
     const passedMs = Math.floor(this.#beforeMs ?? this.#withExpired(this.#passedMs(isRepeated)))
     if (passedMs < 0) return null
-    // A group with several keys follows the latest expiry time that has taken effect, so that it sees all keys of that
-    // time gone. That time is ahead of `passedMs` only if the clocks were set back; following it would then expire keys
-    // early.
+    // A group with several keys is checked at the latest expiry time that has taken effect, so that it sees all keys of
+    // that time gone. That time is ahead of `passedMs` only if the clocks were set back; using it would then expire
+    // keys early.
     const follows = seenEntries > 1 && (this.#expiries.checks as ExpiryChecks).expiredUntilMs <= passedMs
     const expires = isBlind || (follows && this.#isDueInFlight(group, passedMs))
     return { passedMs, leadMs: follows ? this.#member.options.requestTimeoutMs : 0, isRepeated, expires }
   }
 
-  /** Whether a key of the group will be due before distant members have it, so that it would probably be resent. */
+  /** Whether a key of the group will be due before distant members have the group, which makes a resend likely. */
   #isDueInFlight(group: Uint8Array, passedMs: number): boolean {
     const { farthestMs } = this.#member.core.peers
     const { nextMs, checks } = this.#expiries
@@ -243,8 +243,8 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   /**
-   * Returns the agreed time that has certainly passed. It may be unknown because the clocks were set back, so its last
-   * known value stands in only for repeated groups, which arrived while it was known.
+   * Returns the agreed time that has certainly passed. While that time is unknown, the clocks may have been set back.
+   * So its last known value stands in only for repeated groups, which arrived while it was known.
    */
   #passedMs(isRepeated: boolean): number {
     const { time } = this.#member

@@ -7,18 +7,18 @@ import type { DueRoundsParts } from './due-rounds.ts'
 import type { Expiries } from './expiries.ts'
 import type { TimeHold } from './time-hold.ts'
 
-/** The pause after which a query looks again, in ms, if this replica could not have its due keys expired. */
+/** The pause after which a query looks again, in ms, if the keys past their TTL could not be removed. */
 const RETRY_MS = 10
 
 /**
  * The first step of a scan waits at most this often for the expiry of keys that only later steps would show. It needs
- * more than one wait, because the expiries in flight may be those of another query.
+ * more than one wait, because the keys that are being expired may be those of another query.
  */
 const WAITS_AHEAD = 2
 
-/** What a group keeps between its waits. */
+/** What a group, the queries of one request, keeps between its waits. */
 interface Held {
-  /** It keeps this agreed time, in ms, so that it ends although ever more keys become due. */
+  /** The cluster's agreed time up to which its keys must be expired, in ms. It is fixed, so that the waits end. */
   readonly timeMs: number
   readonly waits: number
   /** The number of keys that the machine had expired when the last wait began. */
@@ -34,7 +34,7 @@ interface ListingExpiriesParts extends Pick<DueRoundsParts, 'proposals' | 'notRe
 
 /**
  * Keeps scans and pages from showing keys that were due, which means past their expiry time, when they began. To omit
- * such a key would be wrong if a renewal is in flight. So a query waits while its due keys are read through the log,
+ * such a key would be wrong if a new TTL is in flight. So a query waits while its due keys are read through the log,
  * which expires them first.
  *
  * In a busy cache, each step of a scan would find keys that have just become due, and take a round trip. So the later

@@ -7,7 +7,7 @@ import type { MemberParts, PartOptions, TurnPart } from '../../base/turn-part.ts
 import { MAX_WAITING_BYTES } from '../writes/proposals.ts'
 import type { AgreedTime } from './agreed-time.ts'
 
-/** Requests wait for the agreed time for at most this long, and for at most half of the request timeout. */
+/** Requests wait for the agreed time, the median of the members' clocks, at most this long or half their timeout. */
 export const MAX_HOLD_MS = 1000
 
 /** Replaces {@link MAX_HOLD_MS} for a key that seems to have expired. The clocks settle in this time after a jump. */
@@ -58,7 +58,7 @@ interface HeldRequest {
  * were set back.
  */
 export class TimeHold implements TurnPart {
-  /** Whether a request has found the time unknown, so turns must call this part. */
+  /** Whether a request has found the time unknown, so that the member's main loop must call {@link turned}. */
   hasWork = false
   /** Until this monotonic time, in ms, no request needs {@link mustHold} while the agreed time is known. */
   checkedUntilMs = Number.NEGATIVE_INFINITY
@@ -74,7 +74,7 @@ export class TimeHold implements TurnPart {
   }
 
   /**
-   * Whether the group must be passed to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`.
+   * Whether a request must be passed to {@link hold}. Throws an `EpaxosError` if it is invalid, or with `clock`.
    *
    * @param seemsExpired whether a key of the group has expired by an estimate of the time
    */
@@ -136,8 +136,8 @@ export class TimeHold implements TurnPart {
   }
 
   /**
-   * Ends a wait as soon as the time is known. Between two pauses of the process, it may be known too briefly for
-   * {@link poll} to notice.
+   * Restarts the cycle of holding and refusing as soon as the time is known, but releases no request: {@link poll} does
+   * that. Between two pauses of the process, the time may be known too briefly for `poll` to notice.
    */
   turned(nowMs: number): void {
     if (nowMs >= this.#member.time.knownUntilMs) return
@@ -177,7 +177,7 @@ export class TimeHold implements TurnPart {
     }
   }
 
-  /** If the process was paused since the time became known, the time is being measured again. */
+  /** Whether a request must stay held. The time may be unknown again, if the process was paused since it was known. */
   #waitsAgain(held: HeldRequest, nowMs: number): boolean {
     const timeMs = this.#member.time.now()
     if (this.#isUsable(timeMs)) return false

@@ -60,7 +60,7 @@ export class ChangeLog {
   #openBytes = 0
   #openGaps = NO_GAPS
   #openLost: Uint8Array | null = null
-  /** The larger values of that instance are dropped. */
+  /** Values above this size are dropped from the changes of the executing instance. */
   #maxValueBytes = MAX_BLOCK_BYTES
 
   readonly #limitBytes: number
@@ -70,7 +70,7 @@ export class ChangeLog {
   }
 
   /**
-   * Adds the following blocks to an epoch. The log must have all instances up to the end of the previous one, if any.
+   * Begins the span of an epoch. The log must have all instances up to the end of the previous epoch, if any.
    *
    * @param executed the instances of the epoch that have executed so far
    */

@@ -17,7 +17,7 @@ import type { Freshness } from '../reads/freshness.ts'
 import { ChangeLog, copyChanges, type Span } from './change-log.ts'
 import { PrefixIndex } from './prefix-index.ts'
 
-/** The size limit of the change log. At 50,000 small writes per second, it covers a few seconds. */
+/** The size limit of the change log ("the log" below). At 50,000 small writes per second, it covers a few seconds. */
 const LOG_BYTES = 32 << 20
 
 /** The maximum number of watch requests that wait for changes. */
@@ -49,7 +49,7 @@ const BLOCK_WORK = 256
  */
 const MAX_TOKEN_LENGTH = 8192
 
-/** The time per turn for watches. */
+/** The time for watches in each turn, which is one pass of the replica's main loop. */
 const SLICE_MS = 5
 
 /** Changes are retained for this long after the last request, because its client may fail over from another replica. */
@@ -107,17 +107,17 @@ export interface WatchesParts extends Pick<MemberParts, 'arm'> {
  * an earlier value.
  *
  * A token of one epoch claims all changes of the earlier ones. A replica that closes an epoch itself keeps its log, and
- * issues tokens of the closed epoch until the client has read that to its end.
+ * issues tokens of the closed epoch until the client has read all changes of that epoch.
  *
  * Changes are retained only while a client is watching, or might be, as right after a start.
  *
  * A watch starts by asking for the current position, while the later writes of its client wait. A write that is sent
- * after the response is in no replica's position, so any replica can give it.
+ * after the response is in no replica's position, so any replica can supply the position.
  */
 export class Watches implements TurnPart {
   readonly #member: WatchesParts
   #log: ChangeLog | null = null
-  /** The log as it was at the end of the epoch, if this replica has closed that itself. */
+  /** The log as it was at the end of the epoch, if this replica has closed the epoch itself. */
   #closedLog: ChangeLog | null = null
   /** The random name that identifies the current log in tokens. */
   #name = ''

@@ -62,7 +62,7 @@ export type Flights = Pick<
 >
 
 interface BatchListener {
-  /** Called with the results of the groups of a batch, in order. */
+  /** Called with the results of a batch's groups, in order. A group is the commands of one request. */
   executed(queued: QueuedBatch, results: Uint8Array, reports: GroupReports, nowMs: number): void
   /** Called for each group of a batch that will not execute here. */
   lost(entry: Entry, response: GroupResponse): void
@@ -131,8 +131,8 @@ export class Proposer {
   }
 
   /**
-   * The bytes of batches in flight from which no more are proposed; 0 stops all. The links to a quorum are never full
-   * then, so the batches that a commit needs are not dropped.
+   * The bytes of batches in flight from which no more are proposed; 0 stops all. This limit keeps the links to a quorum
+   * from filling up, so the batches that a commit needs are not dropped.
    */
   get #flightBytes(): number {
     const { options, core, backlogLimits } = this.#member
@@ -274,8 +274,8 @@ export class Proposer {
   }
 
   /**
-   * Called when instances have executed only on other replicas, so that their results are unknown here: these own ones,
-   * and possibly copies of forwarded batches.
+   * Called when instances have executed only on other replicas, so that their results are unknown here: the own
+   * instances in `slots`, and possibly copies of forwarded batches.
    *
    * @param slots null for all, because the epoch has ended. Otherwise a copy of a forwarded batch may still execute.
    */
@@ -322,7 +322,7 @@ export class Proposer {
     }
   }
 
-  /** The room for large requests: the limit of bytes in flight, plus half of it for the queue, less those in flight. */
+  /** The room for large requests: the limit of bytes in flight, plus half for the queue, less the bytes in flight. */
   get room(): WriteRoom {
     const isHeld = !this.held.isEmpty || this.held.running > 0
     const { work, limit, flightMs } = (isHeld ? this.held.admission : this.#admission).load

@@ -15,7 +15,7 @@ import type { Part, Route } from './splitting.ts'
 
 let batches = 0
 
-/** A queued batch holds the arrivals of at most this part of the queue timeout, because it is refused as a whole. */
+/** A batch collects requests for at most this fraction of the queue timeout, because it is refused as a whole. */
 const BATCH_SPAN = 1 / 8
 
 /** The `order` of an internal command that goes first. It is added to the `order` of batches that overtake others. */
@@ -31,13 +31,13 @@ export interface QueuedBatch {
   readonly route: Route
   /** Whether it has copies of batches that this replica forwarded to a member that then failed to propose them. */
   readonly hasOwnCopies: boolean
-  /** Whether the batch has small groups that go ahead of the large ones that wait. */
+  /** Whether the batch has small groups that go ahead of large waiting ones. A group is the commands of one request. */
   readonly overtakes?: true
   /** The estimated cost of executing the batch: its bytes, plus a fixed amount for each command. */
   readonly work: number
   /**
-   * The time in ms of the first turn that could have proposed the batch; null before that turn. So a long turn of this
-   * replica does not count as queueing time.
+   * The time in ms of the first turn (pass of the replica's main loop) that could have proposed the batch; null before
+   * that turn. So a long turn does not count as queueing time.
    */
   sinceMs: number | null
   /** When the batch was last proposed, in ms; null if never. */
@@ -72,7 +72,7 @@ export function queuedBatch(
 export interface BatchQueueParts extends BatchBuilderParts {
   readonly core: Pick<CoreStatus, 'id' | 'slot' | 'unexecutedWriters'>
   readonly expiries: BatchBuilderParts['expiries'] & {
-    /** Returns the expiries that must execute before the group of a client, in the same batch; null for none. */
+    /** Returns the commands that remove a group's keys whose TTL has ended, or null. They precede it in its batch. */
     before(group: Uint8Array, isRepeated: boolean): Uint8Array | null
   }
 }
@@ -100,7 +100,7 @@ interface QueueOptions {
 export class BatchQueue {
   /** Whether no batch is waiting, closed or not. Only the queue changes it. */
   isEmpty = true
-  /** Decides which small groups may go ahead of the waiting batches; null unless admission control holds those back. */
+  /** Decides which small groups may go ahead of the waiting batches; null while admission control is open. */
   overtaking: Overtaking | null = null
   readonly #member: BatchQueueParts
   readonly #admission: Admission
@@ -162,8 +162,8 @@ export class BatchQueue {
   }
 
   /**
-   * Adds the expiries that must precede a group, and copies and validates the group. The caller must then {@link add}
-   * or {@link drop} it. Throws an `EpaxosError` if it is invalid.
+   * Adds the commands that remove a group's expired keys, and copies and validates the group. The caller must then
+   * {@link add} or {@link drop} it. Throws an `EpaxosError` if it is invalid.
    */
   prepare(group: Uint8Array, nowMs: number, isStamped: boolean): PreparedGroup {
     const admittedBy = this.overtaking?.admit(group.length) === true ? this.overtaking : null
@@ -178,7 +178,7 @@ export class BatchQueue {
     return this.#prepareSomewhere(group, isStamped)
   }
 
-  /** Adds the group that was prepared last, which has this size. `allowance` is null if it is not limited. */
+  /** Adds the group that was prepared last, which has this size. `allowance` limits its resources, unless null. */
   add(entry: Entry, prepared: PreparedGroup, bytes: number, allowance: GroupAllowance | null): void {
     this.#builder.add(prepared, bytes, allowance)
     this.#entries.push(entry)

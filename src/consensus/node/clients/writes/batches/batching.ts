@@ -15,7 +15,7 @@ import { MAX_INSTANCE_RESULT_BYTES } from '../../../../execution/results.ts'
 import type { PartOptions } from '../../../base/turn-part.ts'
 import type { Incarnations } from '../../../identity/incarnations.ts'
 
-/** A batch with this many bytes is closed, so that one instance does not delay the others of its turn. */
+/** A batch with this many bytes is closed, so that one instance does not delay the others for long. */
 const BATCH_BYTES = 1 << 20
 const BATCH_KEYS = MAX_FOOTPRINT_KEYS >>> 4
 const BATCH_WORK = 8 << 20
@@ -38,7 +38,7 @@ export interface BatchBuilderParts {
   }
 }
 
-/** The batch that is being filled: the concatenated groups of clients, and their footprint. */
+/** The batch that is being filled: the concatenated groups (client requests), and their footprint (their keys). */
 export class BatchBuilder {
   readonly #slab = new Slab()
   length = 0
@@ -96,7 +96,7 @@ export class BatchBuilder {
   /**
    * Adds the group that was prepared last, which has this size.
    *
-   * @param allowance null for a group that is not limited
+   * @param allowance the resources that the group may use; null for no limit
    * @param leads the group stays in the same batch as the next one
    */
   add(
@@ -148,7 +148,7 @@ export interface GroupEnd {
   readonly writes: number
   readonly reads: number
   readonly work: number
-  /** The next group must not execute unless this one executes before it. */
+  /** Whether the next group depends on this group, so that the two must stay in one batch. */
   readonly leads: boolean
 }
 

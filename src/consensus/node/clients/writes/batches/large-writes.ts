@@ -2,7 +2,7 @@ import { LARGE_BATCH_BYTES } from '../../../../../core/protocol/messages.ts'
 import type { Admission } from '../../../../flow/admission.ts'
 import type { QueuedBatch } from './batch-queue.ts'
 
-/** Across regions, a group of this size gets a batch of its own, so that no small write shares its transfer. */
+/** Across regions, a request of this size gets a batch of its own, so that no small write shares its transfer. */
 export const OWN_BATCH_BYTES = 4 * LARGE_BATCH_BYTES
 
 /**

@@ -1,5 +1,5 @@
 /**
- * While large groups fill what a replica may have in flight, much smaller ones overtake those that wait. They get
+ * While large groups (requests) fill what a replica may have in flight, much smaller ones overtake the queue. They get
  * batches of their own, which admission control does not hold back. Groups that interfere keep their order.
  */
 
@@ -12,7 +12,7 @@ import { type Part, splitBatch } from './splitting.ts'
 const NEGLIGIBLE = 1 / 16
 const GROUP_COST_BYTES = 256
 
-/** Overtaking batches take at most this fraction of the window, so that they cannot starve the others. */
+/** Overtaking batches take at most this fraction of the limit on instances in flight, so they starve no others. */
 const WINDOW_SHARE = 1 / 2
 
 /** A batch of this replica that waits or is in flight. */
@@ -27,7 +27,7 @@ export function isNegligible(bytes: number, groups: number, totalBytes: number):
   return (bytes + GROUP_COST_BYTES) * groups < NEGLIGIBLE * totalBytes
 }
 
-/** Decides which groups may overtake, from the end of one turn to the next. */
+/** Decides which groups may overtake, from the end of one pass of the replica's main loop to the next. */
 export class Overtaking {
   #groups = 0
   #bytes = 0

@@ -1,7 +1,7 @@
 import { OPEN_PER_ROW } from '../../../../../core/protocol/liveness.ts'
 import type { MemberParts, PartOptions } from '../../../base/turn-part.ts'
 
-/** Across regions, the own unexecuted instances are limited to this many windows. */
+/** Across regions, the own unexecuted instances are limited to this many times {@link WINDOW}. */
 const WIDE_WINDOWS = 4
 
 /**
@@ -16,14 +16,14 @@ export const WINDOW = 16
 if (4 * WIDE_WINDOWS * WINDOW > OPEN_PER_ROW)
   throw new RangeError('the window must be a quarter of OPEN_PER_ROW or less')
 
-/** A paced window lasts for this many flights, so that it is not full before its first batch has executed. */
+/** A window is spread over this many round trips, so that it is not full before its first batch has executed. */
 const PACE_MARGIN = 1.15
 
 export interface PacerParts extends Pick<MemberParts, 'arm'> {
   readonly options: Pick<PartOptions, 'clock'>
 }
 
-/** Spreads a large window over the time of a flight. Otherwise a burst would fill it, and the next batch would wait. */
+/** Spreads a large window over a round trip. Otherwise a burst would fill it, and the next batch would wait. */
 export class Pacer {
   readonly #member: PacerParts
   #nextMs = 0
@@ -48,7 +48,7 @@ export class Pacer {
    * Returns whether one more batch may leave now. If it is only too early, schedules a turn.
    *
    * @param count the batches in flight
-   * @param flightMs the shortest flight; 0 on a LAN, where a small window is enough and nothing is allowed
+   * @param flightMs the shortest time from sending to execution; 0 on a LAN, which needs no pacing and gets false
    */
   allows(count: number, size: number, flightMs: number, nowMs: number): boolean {
     if (flightMs === 0 || count >= size) return false

@@ -1,4 +1,4 @@
-/** Splits a batch by the keys of its groups, and joins batches. A group is never split. */
+/** Splits a batch by the keys of its groups, and joins batches. A group, the commands of a request, is never split. */
 import { EVERYTHING } from '../../../../../core/engine/footprint.ts'
 import { allKeysOf, KeyCounts, type KeyRanges } from '../../../../../core/engine/key-counts.ts'
 import type { Batch } from '../../../../../core/protocol/messages.ts'
@@ -7,7 +7,7 @@ import type { FullBatch, GroupEnd } from './batching.ts'
 /**
  * How a batch is proposed:
  *
- * - `free`: it waits for no other replica, as far as this one knows.
+ * - `free`: it waits for no other replica, as far as this replica knows.
  * - `blocked`: it waits for writes of other replicas, or is likely to. Anything that interferes with it waits too.
  * - `steered`: it is forwarded to the best-placed member, because it has a contended key, or because that member asks
  *   for all writes.

@@ -32,7 +32,7 @@ export interface ForwarderParts {
 }
 
 interface ForwarderOptions {
-  /** Called before {@link executed}, if the first copy of a batch had only a part of its groups. */
+  /** Called before {@link executed}, if the first copy of a batch had only some of its groups (client requests). */
   readonly leftOut: (whole: QueuedBatch, part: QueuedBatch) => void
   /** Called when the first copy of a batch has executed. */
   readonly executed: (queued: QueuedBatch, results: Uint8Array, reports: GroupReports) => void
@@ -66,7 +66,7 @@ export class Forwarder implements ForwardListener {
   #target: number | null = null
   /** The last step that was sent; null before the first step of a chain. */
   #last: ChainStep | null = null
-  /** The value of `ticks` when the chain was last known not to have expired. */
+  /** An unused chain expires like a session. This is the replicated session clock when it was last known to be open. */
   #openTicks = 0
 
   constructor(member: ForwarderParts, options: ForwarderOptions) {
@@ -157,7 +157,7 @@ export class Forwarder implements ForwardListener {
   }
 
   hasWaiter(group: number): boolean {
-    // Copies may have left out different groups, and which one executes is known only at its end. So any copy counts.
+    // Copies may have left out different groups, and only the results show which copy has executed. So any copy counts.
     return (this.#inFlight[0] as Forwarded).parts.some(({ entries }) => entries[group]?.hasWaiter)
   }
 

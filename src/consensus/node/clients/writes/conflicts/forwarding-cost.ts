@@ -1,6 +1,6 @@
 import type { PeersView, PeerView } from '../../../../../core/protocol/handle.ts'
 
-/** The announced cost changes only by more than this fraction, so that jitter does not change the best member. */
+/** A member's {@link ForwardingCost} changes only by more than this fraction, so jitter does not reorder members. */
 const HYSTERESIS = 0.05
 
 /** The latency that counts for a peer without a stable link. It cannot forward, so its writes conflict with all. */
@@ -120,7 +120,7 @@ export class ForwardingCost {
     this.#links = peers.others.map((peer) => new LinkHistory(peer))
   }
 
-  /** Whether this member is slow, or loss or overload adds to a peer's round trip over half of that to a majority. */
+  /** Whether this member is slow, or loss or overload delays a peer by more than half the round trip to a majority. */
   get isDegraded(): boolean {
     const { others, floorMs } = this.#peers
     return this.#delay.ms > 0 || others.some((peer) => peer.alive && peer.roundTripMs - peer.distanceMs > floorMs / 2)

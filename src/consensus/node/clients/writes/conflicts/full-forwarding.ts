@@ -1,6 +1,6 @@
 /**
- * How long the other members forward all their writes. That prevents all conflicts, so only its end can show whether it
- * is still needed.
+ * The duration of full forwarding, in which the other members forward all their writes to one member. It prevents all
+ * conflicts, so only its end can show whether it is still needed.
  */
 const DURATION_MS = 30_000
 
@@ -24,7 +24,7 @@ const MIN_COMMANDS = 32
 export class FullForwarding {
   /** When full forwarding ends, in ms. */
   untilMs = 0
-  /** Whether the current period has had a conflict. Without one, its waits have another cause, such as loss. */
+  /** Whether the current period has had a conflict. If not, waits have another cause, such as packet loss. */
   hasConflict = false
   #commands = 0
   #gainMs = 0

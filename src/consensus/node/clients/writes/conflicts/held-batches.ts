@@ -37,7 +37,7 @@ interface HeldBatchesOptions {
   readonly forwarder: Forwarder
   /** The own instances that have not executed, free or held. */
   readonly running: ReadonlyMap<number, QueuedBatch>
-  /** Ends the groups of a batch that no client awaits. Returns the rest; null if there is none. */
+  /** Ends the groups (requests) of a batch that no client awaits. Returns the rest; null if there is none. */
   readonly awaited: (queued: QueuedBatch) => QueuedBatch | null
   /** Proposes a batch, and adds it to {@link running}. */
   readonly propose: (queued: QueuedBatch, nowMs: number) => void
@@ -50,7 +50,7 @@ interface HeldBatchesOptions {
  * are merged when they leave.
  *
  * Batches that interfere execute in the order of their arrival. Slots ensure that within one row, and sequence numbers
- * for forwarded batches. So a batch waits while one that interferes with it is in flight the other way.
+ * for forwarded batches. So a batch is not proposed here while an interfering one is forwarded, and vice versa.
  */
 export class HeldBatches {
   /** Whether no batch is waiting or forwarded. Only this class changes it. */
@@ -328,7 +328,7 @@ function countMergeable(batches: readonly QueuedBatch[], isWanted = (_: QueuedBa
   return count
 }
 
-/** Joins batches into one, with the `order` of the last, which must not overtake free batches that came before it. */
+/** Joins batches into one, with the `order` of the last, so that no part overtakes an earlier free batch. */
 function merged(batches: readonly QueuedBatch[]): QueuedBatch {
   const last = batches.at(-1) as QueuedBatch
   if (batches.length === 1) return last

@@ -12,8 +12,8 @@ import { ForwardingCost, type Health, isHeard } from './forwarding-cost.ts'
 import { FullForwarding } from './full-forwarding.ts'
 
 /**
- * A new ranking of the members by cost takes effect after this time plus the longest round trip. A failure changes the
- * costs of all members, and they cannot be compared until each has noticed it and sent a heartbeat.
+ * A new ranking of the members by forwarding cost takes effect after this time plus the longest round trip. A
+ * failure changes the costs of all members, which are comparable only once each has noticed it and sent a heartbeat.
  */
 const SETTLE_MS = 500
 
@@ -51,7 +51,7 @@ export class Steering implements TurnPart {
   #rankedMs = 0
   #avoided = { row: -1, untilMs: 0 }
   readonly #full = new FullForwarding()
-  /** When execution last had nothing to do. An instance that was committed by then was waiting for dependencies. */
+  /** When execution last had nothing to do. From its commit until that time, an instance waited for dependencies. */
   #idleMs = 0
   #commands = 0
 
@@ -142,7 +142,7 @@ export class Steering implements TurnPart {
   /**
    * Called across regions when an instance has executed, after the clients of this replica have their results.
    *
-   * @param commands the number of commands that have executed so far, including its own
+   * @param commands the number of commands that have executed so far, including those of this instance
    */
   executed({ row, batch, deps, initDeps, committedMs }: InstanceView, commands: number, nowMs: number): void {
     if (batch === null) return
@@ -163,8 +163,8 @@ export class Steering implements TurnPart {
     const { engine } = this.#member.options
     const [start, end] = allKeysOf(footprint).written
     const keys = footprint.subarray(start, Math.min(end, start + 2 * EXAMINED_KEYS))
-    // A barrier makes no key contended, but counts as a writer of every key. The writers of a hash that no key has are
-    // the last barriers, so instances up to those are left out.
+    // A barrier, which interferes with everything, counts as a writer of every key, but makes none contended. Looking
+    // up a hash that no key has yields the last barriers, and the instances up to those barriers are left out.
     const writers = engine.writersBeyond(keys, union(known, engine.writers(0, 0)))
     for (let at = 0; at < writers.length; at += 3) {
       const [index, row, slot] = [writers[at] as number, writers[at + 1] as number, writers[at + 2] as number]

@@ -14,14 +14,14 @@ export interface AllowancesParts extends Pick<MemberParts, 'arm'> {
   readonly grants: GrowthGrants
 }
 
-/** The bytes of growth of the state that a group first asks for. Ordinary commands and job queue scripts need less. */
+/** The bytes of growth of the state that a group (request) first asks for. Usual commands and job scripts need less. */
 function usualGrowth(bytes: number, commands: number): number {
   return (16 << 10) + 4 * bytes + 512 * commands
 }
 
 /**
  * Chooses the allowance of each attempt to execute a group: the work, memory, reply size and growth of the state that
- * it may use. An allowance is valid only until the next one is chosen.
+ * it may use. If one runs out, the group halts. An allowance is valid only until the next one is chosen.
  */
 export class AttemptAllowances {
   readonly workShares = new WorkShares()
@@ -34,7 +34,7 @@ export class AttemptAllowances {
 
   /**
    * Returns the allowance for the next attempt of an entry, which has this size. Returns null if the attempt must wait
-   * for room, which a first one never does.
+   * for room, which a first attempt never does.
    */
   of(entry: Entry, group: PreparedGroup, bytes: number, check: ExpiryCheck | null = null): GroupAllowance | null {
     const { count, writeCommands } = group

@@ -28,7 +28,7 @@ export class NewerWrites implements WriteListener {
   #neededMs = 0
   /** When the newest write arrived that has made each access (see {@link accessesOf}), in ms. */
   readonly #newestMs = new Map<number, number>()
-  /** The writes of this replica's clients in the batch that is executing, each with the index of its group. */
+  /** The writes of this replica's clients in the batch that is executing, each with the index of its request. */
   readonly #own: [Footprint, number][] = []
 
   constructor(options: NewerWritesOptions) {
@@ -41,7 +41,7 @@ export class NewerWrites implements WriteListener {
     this.#neededMs = nowMs
   }
 
-  /** The record is kept for a request timeout after the last wait, since a port may send that write again. */
+  /** Forgets the arrival times one request timeout after the last write has waited, which may be resent until then. */
   poll(nowMs: number): void {
     if (nowMs - this.#neededMs < this.#options.requestTimeoutMs) return
     this.isRecording = false

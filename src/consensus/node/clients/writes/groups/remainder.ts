@@ -3,13 +3,13 @@ import { GroupReader } from '../../../../execution/group-reader.ts'
 import { encodeGroup } from '../../../../execution/groups.ts'
 import { MergedResults, type Status } from '../../../../execution/results.ts'
 
-/** After a halt for lack of growth, the next attempt asks for this multiple of the growth known to be needed. */
+/** If an attempt halts because it may not grow the state enough, the next asks for this multiple of the known need. */
 const GROWTH_FACTOR = 4
 
 /** The size of the length field before each command. */
 const LENGTH_BYTES = 4
 
-/** The commands of a group that have not executed yet, and the results of those that have. */
+/** The commands of a group (one request) that have not executed yet, and the results of those that have. */
 export class Remainder {
   /** The size of the whole group in bytes, and of its header with the session id. */
   readonly bytes: number
@@ -19,7 +19,7 @@ export class Remainder {
   neededGrowth = 0
   /** Whether the last attempt had too little room for a reply. */
   lacksReplyRoom = false
-  /** Whether the next command takes an element from a queue, and needs the workers' reserve above the memory limit. */
+  /** Whether the next command takes a job from a queue, and needs the reserve for that above the memory limit. */
   isMove = false
   readonly #sessionId: Uint8Array
   readonly #first: number

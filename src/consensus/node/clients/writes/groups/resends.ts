@@ -14,7 +14,7 @@ import type { WorkShares } from './work-shares.ts'
 
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
 
-/** A group that needs much work waits this many request timeouts for its turn, as it would behind long commands. */
+/** A group (request) that needs much work waits this many request timeouts for its share, as behind long commands. */
 const SHARE_TIMEOUTS = 10
 
 export interface ResendsParts {
@@ -33,16 +33,16 @@ interface ResendsOptions {
 }
 
 /**
- * Resends what is left of a group that has halted, because its allowance ran out, and the groups behind it in the
- * ordered stream of its client. It merges the results of all attempts. A group that waits here is parked. Replicated
- * state keeps the order, so this class only avoids attempts that cannot run.
+ * Resends what is left of a group that has halted, because its allowance of resources ran out, and the groups behind it
+ * in the ordered stream of its client. It merges the results of all attempts. A group that waits here is parked.
+ * Replicated state keeps the order, so this class only avoids attempts that cannot run.
  *
  * A group of which some commands have executed is never refused. If it cannot go on, its clients get the results so
  * far, and the status `deferred` for the rest.
  *
- * Each attempt that makes progress restarts the request timeout. If one in flight times out, the outcome of the whole
- * group is unknown, and nothing more is resent. Each attempt is an instance of its own, in traces and for `restore
- * --skip`.
+ * Each attempt that makes progress restarts the request timeout. If an attempt in flight times out, the outcome of the
+ * whole group is unknown, and nothing more is resent. Each attempt is an instance of its own, in traces and for
+ * `restore --skip`.
  */
 export class Resends {
   /** The number of halts, by reason. */
@@ -157,7 +157,7 @@ export class Resends {
     }
   }
 
-  /** Ends the waiting groups that are past their deadline. No attempt of theirs is in flight, so none is unknown. */
+  /** Ends the waiting groups that are past their deadline. None is in flight, so no outcome is unknown. */
   poll(nowMs: number): void {
     const { requestTimeoutMs } = this.#member.options
     for (const entry of this.parked) {
@@ -255,8 +255,8 @@ export class Resends {
   }
 
   /**
-   * Whether the client must take the results so far first, because the next one may not fit beside them. Not every read
-   * can halt to ask for room, so every attempt gets at least half of the largest response.
+   * Whether the client must take the results so far first, because the next result may not fit beside them. Not every
+   * read can halt to ask for room, so every attempt gets at least half of the largest response.
    */
   #isResponseFull({ remainder, requester }: Entry, halt: Halt | undefined): boolean {
     const { bytes } = (remainder as Remainder).results
@@ -293,7 +293,7 @@ export class Resends {
     this.parkedBytes += (entry.remainder as Remainder).bytes
     const at = stream.entries.lastIndexOf(entry, stream.sent)
     if (at >= 0) stream.sent = at
-    // A later group cannot use its room before this one has run, and this one may need that room.
+    // Later groups cannot use their reply memory before `entry` has run, and `entry` may need that memory.
     if ((entry.remainder as Remainder).lacksReplyRoom) {
       for (const other of stream.entries) if (other.isParked && other.first > entry.first) other.releaseRoom()
     }

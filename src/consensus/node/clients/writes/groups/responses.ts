@@ -9,7 +9,7 @@ interface Executed {
   readonly results: Uint8Array
 }
 
-/** The clients that wait for groups in the log: joins their retries, and responds to them within the turn's budget. */
+/** The clients that wait for groups (requests) in the log: joins their retries, and responds within a time budget. */
 export class Responses {
   /** Whether executed groups are waiting for their response, so that {@link run} has work to do. */
   pending = false

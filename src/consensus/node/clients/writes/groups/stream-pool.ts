@@ -4,8 +4,8 @@ import { onlyStatus, Status } from '../../../../execution/results.ts'
 import { type GroupResponse, type Respond, type Stream, whenSettled } from '../../../base/requests.ts'
 
 /**
- * Each stream occupies a session on every replica. If streams took more than this share of the limit on sessions, those
- * of clients would be closed to make room.
+ * Each stream (see {@link StreamPool}) occupies a session on every replica. If streams took more than this share of the
+ * limit on sessions, the sessions of clients would be closed to make room.
  */
 const SESSION_SHARE = 1 / 4
 
@@ -13,11 +13,11 @@ const SESSION_SHARE = 1 / 4
 export const MAX_RESTING = 256
 
 /**
- * Lends streams to clients while they have groups in flight, and then reuses them. A stream orders groups by numbering
- * their commands, and its replicated state is called a chain.
+ * Lends streams to clients while they have groups (requests) in flight, and then reuses them. A stream orders groups by
+ * numbering their commands, and its replicated state is called a chain.
  *
  * All groups of a stream interfere, so its next client would wait at every member that has yet to receive a large group
- * of the previous one. A stream therefore rests after a large group.
+ * of the previous client. So after a large group, a stream rests: it is not lent for a while.
  */
 export class StreamPool {
   readonly #newChain: () => number
@@ -82,8 +82,8 @@ class PooledStream implements Stream {
     this.#last += count
     this.#unsettled++
     const onResponse = (response: GroupResponse) => {
-      // If a group without a predecessor is deferred, its chain has expired. The only other cause is that the replica
-      // has given up its clients, and then a new chain does no harm.
+      // If a group without a predecessor is deferred (not run), its chain was closed. The only other cause is that the
+      // replica has given up its clients, and then a new chain does no harm.
       if (response.outcome === 'done' && place.number === place.after + 1) {
         this.#hasExpired = onlyStatus(response.results) === Status.deferred
       }

@@ -6,8 +6,9 @@ import { LIGHT_WORK, UNIT_NS } from '../../../../flow/work.ts'
 import type { Entry, OpenStream } from './entry.ts'
 
 /**
- * A trial is an attempt to execute a group with less than the maximum work. First trials share one pool of spare work,
- * and retrials, which are larger second ones, another. These are their sizes, as parts of the work limit.
+ * A trial is an attempt to execute a group, the commands of one request, with less than the maximum work. The group
+ * halts if that work runs out. First trials share one pool of spare work, and retrials, which are larger second trials,
+ * another. These are the sizes of the pools, as fractions of the work limit.
  */
 const SPARE_PART = 3 / 2
 const RETRIALS_PART = 1 / 2
@@ -29,9 +30,9 @@ const RETRIAL_FACTOR = 8
  * of a write in advance, and once it is in the log, all replicas execute it before whatever arrives later.
  *
  * - A trial gets its predicted work, and a part of the spare work. It never waits, and a lone one gets the maximum.
- * - A group that halts in a small trial gets a larger one. These retrials have their own share, and wait for it.
- * - A group that halts in a full trial, or would need half of that share, is expensive. It gets the maximum, and one
- *   is in flight at a time.
+ * - A group that halts in a small trial gets a larger one. These retrials wait for room in their own pool.
+ * - A group that halts in a full trial, or would need half of that pool, is expensive. It gets the maximum, and only
+ *   one such group is in flight at a time.
  *
  * The three kinds do not wait for each other, so expensive groups keep no modest one out. All amounts are in ns.
  */
@@ -78,8 +79,8 @@ export class WorkShares {
   }
 
   /**
-   * A stream holds one part of the spare work for all its groups. Otherwise a shared connection across regions would
-   * get only small trials, and each halt would cost all its callers a round trip.
+   * A stream, the ordered groups of one client, holds one part of the spare work for all of them. Otherwise a shared
+   * connection across regions would get only small trials, and each halt would cost all its callers a round trip.
    */
   #takeOver(stream: OpenStream, entry: Entry): void {
     const { spareHolder } = stream
