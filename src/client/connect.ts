@@ -33,8 +33,8 @@ export interface ConnectOptions extends ConnectionOptions {
 }
 
 /**
- * The default `silenceMs` without a session. Giving up on a replica then makes the outcome of its pending writes
- * unknown, so the client waits for longer than a long command takes.
+ * The default `silenceMs` of a client without a session. Such a client cannot retry a write at another replica, so it
+ * must not mistake a replica that is executing a long command for a failed one.
  */
 const SILENCE_WITHOUT_SESSION_MS = 5000
 

@@ -13,8 +13,8 @@ const MAX_PAUSES = 3
 /**
  * Client-side congestion control. All replicas execute all commands, so if one is busy, the whole cluster is: failing
  * over or retrying immediately would only add load. One refusal therefore pauses all queued commands and halves the
- * in-flight limit; each success raises it again. After the pause, one group is sent as a probe. The rest follow after a
- * success, or after another pause without a refusal.
+ * in-flight limit; each success raises it again. After the pause, one group of commands is sent as a probe. The rest
+ * follow after a success, or after another pause without a refusal.
  */
 export class Congestion {
   readonly #maxBytes: number
@@ -25,7 +25,7 @@ export class Congestion {
   #longestMs = 0
   #untilMs = 0
   #refusedMs = Number.NEGATIVE_INFINITY
-  /** The next group is a probe: it has not been sent since the last refusal. */
+  /** The next group is a probe, because nothing has been sent since the last refusal. */
   #mustProbe = false
 
   /** @param maxBytes the in-flight limit while the replica is not busy */

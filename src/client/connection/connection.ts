@@ -58,10 +58,10 @@ export const CONNECTION_OPTIONS: readonly string[] = [
   'silenceMs',
 ]
 
-/** Silence is counted in ticks, not elapsed time, so that a stall of this process is not blamed on the replica. */
+/** Silence is counted in ticks of a timer, not in elapsed time, so that a stall here is not blamed on the replica. */
 const TICK_MS = 100
 
-/** The client pings the replica after this many silent ticks, or this fraction of the limit if that is more. */
+/** The client pings the replica after this many silent ticks, or this fraction of `silenceMs` if that is more. */
 const PING_TICKS = 3
 const PING_FRACTION = 3 / 8
 
@@ -274,7 +274,7 @@ export class Connection {
       }
     }
     socket.onmessage = ({ data }) => {
-      // Only another welcome may follow in the same turn, and replaces the first: nothing was requested yet.
+      // Nothing was requested yet, so only a second welcome can arrive with the first, and it replaces the first.
       this.#decode(data, (message) => void onMessage(message).catch(reject))
     }
   }

@@ -16,7 +16,7 @@ const MAX_IDLE_PAUSE_MS = 5000
 const REFUSED_PAUSE_MS = 60_000
 /** The minimum time before each attempt to return to the first URL. */
 const FAILBACK_MS = 10_000
-/** Leaving the first URL within this time of a failback is a relapse, which multiplies the time before the next one. */
+/** Leaving the first URL within this time of a failback is a relapse, which delays the next failback further. */
 const RELAPSE_MS = 60_000
 const RELAPSE_FACTOR = 4
 const MAX_FAILBACK_MS = 300_000
@@ -41,7 +41,8 @@ export interface FailoverHandlers {
   /**
    * Called when waiting for a connection would not help, for one of two reasons:
    * - `unauthorized`: most replicas have rejected the credentials for a whole request timeout.
-   * - `foreign_cluster`: no URL is reachable, and all given ones lead to another cluster, or after the timeout any has.
+   * - `foreign_cluster`: no URL leads to this cluster, and all given URLs lead to another. After the timeout, one known
+   *   URL that leads to another cluster is enough.
    */
   rejected(why: EpaxosError): void
 }
@@ -66,12 +67,12 @@ export class Failover {
   #order: string[]
   /** Replicas that have rejected the credentials since the last successful connection. */
   readonly #refusing = new Set<string>()
-  /** Null unless most replicas reject the credentials. It is final once one has done so again after `finalMs`. */
+  /** Null unless most replicas reject the credentials. It is final after another rejection from `finalMs` on. */
   #refusal: { readonly error: EpaxosError; readonly finalMs: number; isFinal: boolean } | null = null
   /** Replicas tried since one last worked. */
   #tries = 0
   #dialling = false
-  /** Whether a new request ends the current backoff, which has started with none waiting. */
+  /** Whether the current backoff began while no request was waiting, so that a new request ends it. */
   #idles = false
   #closed = false
   #wake: () => void = () => {}
@@ -254,8 +255,8 @@ export class Failover {
   /**
    * Replaces the connection `from` if the replica at `url` is ready. Pending requests complete where they are.
    *
-   * The ping does not reveal that a ready replica is busy, refuses writes or drains, or that its path drops large
-   * messages. The client then fails over again, which is a relapse.
+   * The ping does not reveal that a ready replica is busy, refuses writes or is shutting down, or that its path drops
+   * large messages. The client then fails over again, which is a relapse.
    */
   async #failBack(from: Connection, url: string): Promise<void> {
     try {

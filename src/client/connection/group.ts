@@ -71,7 +71,7 @@ export class RequestGroup {
   lateAt: Connection | null = null
   /** Why the group was last refused. */
   refusal: { readonly code: ErrorCode; readonly message: string } | null = null
-  /** Whether it has `maxAgeMs`, and is not yet known to only read. */
+  /** Whether the group has `maxAgeMs`, and is not yet known to only read. */
   mayWrite: boolean
   settled = false
 
@@ -87,7 +87,7 @@ export class RequestGroup {
     this.first = first
     const commands = entries.map(({ command }) => command)
     this.bytes = bytes ?? encodeGroup(commands, session === null ? undefined : { session, first, acknowledged: 0 })
-    // The first command stands for all, which were called at about the same time.
+    // The first command stands for the group, because all were called at about the same time.
     const [{ mode, order, deadlineMs }] = entries as readonly [PendingCommand]
     this.mode = mode
     this.mayWrite = mode.maxAgeMs !== undefined && entries.some((entry) => entry.mode.mayWrite)

@@ -77,8 +77,8 @@ function failureOf(
 }
 
 /**
- * Batches the commands of one turn into a group, sends it, and dispatches the results. Groups without a response are
- * retried on the next replica with the same request numbers.
+ * Batches the commands of one event-loop turn into a group, sends it, and dispatches the results. Groups without a
+ * response are retried on the next replica with the same request numbers.
  *
  * Reads that bypass the log need no session, and go in groups of their own, so they are not ordered with concurrent
  * writes. Each attempt of a write acknowledges the numbers before the oldest open group, which abandons the commands
@@ -111,7 +111,7 @@ export class Pipeline {
   /** All groups that are not settled, and their size. */
   readonly #open = new Set<RequestGroup>()
   #openBytes = 0
-  /** Those that go through the log outside the stream. Nothing keeps their place, so later writes wait for them. */
+  /** The open groups that go through the log without a session. Nothing keeps their place, so later writes wait. */
   readonly #unordered = new Set<RequestGroup>()
   #stopTicks: (() => void) | null = null
   #flushing = false
@@ -165,7 +165,7 @@ export class Pipeline {
 
   /** Like {@link execute} for a read with the mode `log`, but it bypasses the log if that changes no order. */
   readInOrder<Result>(command: Uint8Array, parse: (result: Uint8Array) => Result, signals: Signals): Promise<Result> {
-    // The application counts the numbers of a named session, so timing must not decide whether a read uses one.
+    // The application counts the request numbers of a named session, so timing must not decide whether a read uses one.
     if (typeof this.#options.session === 'string') return this.execute(command, true, LOG, parse, signals)
     const refusal = this.#refusalOf(command, signals)
     if (refusal !== null) return Promise.reject(refusal)
@@ -248,8 +248,8 @@ export class Pipeline {
   /**
    * Fails the commands of an aborted signal. Those that certainly have not run are withdrawn, like refused ones. The
    * others keep their request numbers and are retried as usual, so that later writes still take effect after them.
-   * Withdrawing one would change the bytes under a number that a replica may know. A pop that may have run does not
-   * fail yet, because its element would be lost.
+   * Withdrawing such a command would change the bytes under a number that a replica may know. A pop that may have run
+   * does not fail yet, because its element would be lost.
    */
   readonly #abort = (signal: AbortSignal): void => {
     const isAborted = ({ signals }: PendingCommand) => signals?.includes(signal) === true
@@ -257,7 +257,8 @@ export class Pipeline {
       for (const entry of entries) if (isAborted(entry)) entry.fail(abortedBy(signal, 'refused'))
       return entries.filter((entry) => !isAborted(entry))
     }
-    // The application counts the numbers of a named session, so a write uses its number whenever it is aborted.
+    // With a named session, the application counts one request number per write. So number the batched writes first: an
+    // aborted write then uses up its number, however early the abort comes.
     if (typeof this.#options.session === 'string') this.#flushLogged()
     this.#held = withdraw(this.#held)
     this.#logged = withdraw(this.#logged)
@@ -417,7 +418,7 @@ export class Pipeline {
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      // A bound of 0 is not sent, so a write would run. A stale read refuses it first.
+      // A `maxAgeMs` of 0 is not sent, so the replica would run a write. Try a stale read first, which refuses writes.
       const isCheck = group.mayWrite && !group.mode.maxAgeMs
       const asked = isCheck ? STALE : { ...group.mode, tokens: true, ordered: group.session !== null }
       connection.send(group.bytes, (response) => this.#onResponse(group, connection, response, isCheck), asked)
@@ -440,7 +441,7 @@ export class Pipeline {
     return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
   }
 
-  /** Whether the group must wait for the start of a watch. Each tick asks again, so it needs no timer. */
+  /** Whether the group must wait for the start of a watch. It is asked again every {@link TICK_MS}. */
   #isHeld(group: RequestGroup): boolean {
     return group.writes && !this.#holds.admit((group.entries.at(-1) as PendingCommand).order)
   }
@@ -505,7 +506,7 @@ export class Pipeline {
     if (reader.status === Status.expired && this.#stream?.groups[0] === rest) this.#renew(this.#stream)
   }
 
-  /** The session has expired before its oldest open command ran, so no later one has run either. All move on. */
+  /** The session has expired before its oldest open command ran, so none has run. All move to a new session. */
   #renew({ groups }: RequestStream): void {
     this.#stream = null
     for (const group of groups) this.#settle(group)

@@ -8,7 +8,8 @@ import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 
 /**
  * A call has used up its timeout, or lost its connection or a session that the client replaces. The code alone would
- * not show that: `closed` may be about one replica or the client, and `unauthorized` about a moment or for good.
+ * not show that a retry helps: `closed` may refer to one replica or to the client, and `unauthorized` may be temporary
+ * or permanent.
  */
 export class TransientError extends CommandError {}
 
@@ -18,7 +19,7 @@ const TRANSIENT: readonly ErrorCode[] = ['timeout', 'not_ready', 'clock', 'busy'
 /** The codes with which a cluster turns this client away. */
 const REJECTIONS: readonly ErrorCode[] = ['unauthorized', 'forbidden', 'foreign_cluster']
 
-/** The mean pause before a retry. Most calls have waited for their timeout, but a full send queue refuses at once. */
+/** The mean pause before a retry. Without it, a call that fails at once, as on a full send queue, would spin. */
 const PAUSE_MS = 200
 
 /** Whether a later call can succeed without an operator's help. */

@@ -3,9 +3,9 @@ import type { Connection } from './connection.ts'
 import { type PendingCommand, RequestGroup } from './group.ts'
 
 /**
- * Numbers the groups of one session, and decides which one is sent next. Replicas run them strictly in the order of
- * their numbers. So when a group returns without having run, those behind it cannot run either, and sending resumes
- * with that group.
+ * Numbers the groups of commands of one session, and decides which group is sent next. Replicas run them strictly in
+ * the order of their numbers. So when a group returns without having run, those behind it cannot run either, and
+ * sending resumes with that group.
  */
 export class RequestStream {
   readonly session: string | Uint8Array
@@ -46,7 +46,8 @@ export class RequestStream {
     const group = this.groups[this.#sent]
     if (group === undefined || group.connection !== null) return undefined
     if (this.#sent === 0 || !group.isDeferred) return group
-    // The replica lacked its predecessor. It still does, unless the gap can be closed, or that one was sent again.
+    // The replica deferred the group for lack of its predecessor. Resend it only if renumbering closes the gap between
+    // the two, or if the predecessor was sent again.
     const { end, attempt } = this.groups[this.#sent - 1] as RequestGroup
     return (end < group.first ? end >= this.#unusedFrom : attempt > group.attempt) ? group : undefined
   }

@@ -4,8 +4,8 @@ import { union } from '../../consensus/codec/token.ts'
 const MAX_CONNECTIONS = 8
 
 /**
- * Tracks a client's read token. Each response carries its replica's token. A replica's tokens only grow, so the
- * last one per connection is enough; they are merged on demand.
+ * Tracks a client's read token, which names the writes that it has seen. Each response carries its replica's token. A
+ * replica's tokens only grow, so the last one per connection is enough; they are merged on demand.
  */
 export class Tokens {
   readonly #last = new Map<object, string>()

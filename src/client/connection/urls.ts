@@ -33,7 +33,7 @@ const ANY_HOSTS = ['0.0.0.0', '[::]']
 /** The known replicas: those that were given, and those learned from them. */
 export class ReplicaUrls {
   readonly #given: readonly string[]
-  /** Maps each discovered URL to the epoch in which it was last reported. */
+  /** Maps each discovered URL to the epoch (the number of the membership) in which it was last reported. */
   readonly #learned = new Map<string, number>()
   /** The latest epoch that a replica has reported. */
   #epoch = 0
@@ -104,7 +104,7 @@ export class ReplicaUrls {
     if (this.#rejected.size < MAX_URLS) this.#rejected.add(url)
   }
 
-  /** An order in which to try them, without those that were dropped since, and with those that were learned since. */
+  /** Returns `order` without the URLs that have been dropped, and with the newly learned URLs at its end. */
   refreshed(order: readonly string[]): string[] {
     const { all } = this
     return [...order.filter((url) => all.includes(url)), ...all.filter((url) => !order.includes(url))]

@@ -141,7 +141,7 @@ export class Ephemeral {
   async #renew(): Promise<void> {
     const { store, keys, key, ttlMs, onRestored } = this.#registration
     const holding = putCommand(keys.holder, this.#holder, this.#holderTtlMs)
-    // This is no transaction, because watches would report each renewal. They ignore a TTL that a sequence extends.
+    // Watches would report each renewal by a transaction. They ignore a TTL that a `sequenceCommand` extends.
     const renewal = [holding, expireCommand(key, { inMs: ttlMs }, 'some')]
     const { outcome, results } = readTransactionResult(await store.execute(sequenceCommand(renewal, this.#isMine)))
     const failure = failureOf(outcome)

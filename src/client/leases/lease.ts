@@ -80,7 +80,7 @@ export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
     tickets: `${prefix}tickets`,
     /** The count at which this waiter joined. The id loses a character, so that this key fits if `waiting` does. */
     ticket: (id: string) => `${prefix}#${id.slice(1)}`,
-    /** The id and the TTL of a waiter that accepts a handover from this client. */
+    /** The id and the TTL of a waiter that accepts a handover: this client's release then takes the lock for it. */
     next: (id: string) => `${prefix}>${id.slice(1)}`,
   }
 }
@@ -108,7 +108,7 @@ export interface Acquisition {
   readonly token: number
   /** A stopwatch that was started no later than the TTL of the holder key. */
   readonly since: Elapsed
-  /** The id and the TTL of the waiter that had asked this client for a handover by then; empty for none. */
+  /** `ID TTL` of the waiter that had asked for a handover when this client took the lock; empty if none had. */
   readonly next: string
 }
 
@@ -250,14 +250,14 @@ export class Lease {
     const { store, keys, value } = this.#claim
     const key = keys.holder
     const ttlMs = this.#minHoldLeftMs
-    // Calls of one turn share a round trip, so a handover that fails does not delay the deletion.
+    // Calls of one event-loop turn share a round trip, so a handover that fails does not delay the deletion.
     if (ttlMs <= 0) return void (await Promise.all([this.#handOver(), free(store, key, value)]))
     // The key gets another value, so that a renewal that is still in flight does not extend it.
     const released = { put: key, value: 'released', ttlMs }
     await store.transaction({ if: [{ key, equals: value }], then: [released] }).catch(() => {})
   }
 
-  /** Takes the lock for the next waiter, if that still waits right behind this holder and accepts it. */
+  /** Takes the lock for the next waiter, if it still waits right behind this holder and accepts a handover. */
   async #handOver(): Promise<void> {
     if (this.#next === '') return
     const { store, keys, id, value } = this.#claim

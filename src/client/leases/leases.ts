@@ -225,8 +225,8 @@ export class Leases {
     checkType('onRetry', onRetry, 'function')
     const signals = signal === undefined ? others : including(others, signal)
     const [store, runtime] = [this.#storeFor(signals), this.#platform]
-    // A holder may hand the lock to a waiter that has died. That must neither become the leader, nor block the lock for
-    // a minimum hold time.
+    // A holder may hand the lock to a waiter that has died. A dead waiter must neither become the leader, nor block the
+    // lock for a minimum hold time.
     const acceptsHandover = Kind === Lease && minHoldMs === 0
     const called = new Elapsed(runtime)
     const leftMs = () => (waitMs === undefined ? undefined : Math.max(waitMs - called.ms, 0))

@@ -34,7 +34,7 @@ export class Ownership {
   release(leftMs: number): Promise<void> {
     if (this.#released === null) {
       this.#released = this.#cleanUp(leftMs)
-      // The request leaves at the end of this turn, so the application learns of the end before any other client.
+      // The request is sent only after this call, so the application learns of the release before any other client.
       this.#controller.abort(new EpaxosError(ErrorCode.released, `${this.#name} was released`))
     }
     return this.#released

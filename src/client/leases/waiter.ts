@@ -14,7 +14,7 @@ const MIN_CHECK_MS = 100
 /** The first check comes after this time, so that a short wait needs no quorum read. */
 const FIRST_CHECK_MS = 500
 
-/** At a free lock, even a short wait gives later waiters this long to record that they are behind it. */
+/** If the lock is free, even a waiter with a short `waitMs` gives the others this long to record their places. */
 const PLACING_MS = 1000
 
 /** The maximum delay of a timer. */
@@ -23,7 +23,7 @@ const MAX_TIMER_MS = 2 ** 31 - 1
 /** The predecessor of a waiter that joins after the end of the queue was lost. No waiter has this id. */
 const UNKNOWN = '?'
 
-/** A page of this many keys shows a waiter, if there is one and no other lock has this name as its prefix. */
+/** This many keys of a lock include a waiter if there is one, unless another lock's name has this name as a prefix. */
 const PROBE_KEYS = 8
 
 /** What a waiter tells the call that it serves. */
@@ -41,14 +41,14 @@ export interface WaiterEvents {
  *
  * A free lock takes one transaction, which increments the token and puts the holder, or else joins the queue. A waiter
  * that leaves deletes its entry, and its successor follows the predecessor named there. Where that chain breaks, the
- * successor lists the queue, and finds its predecessor by the tickets. It puts that off until the lock is free, so that
- * waiters that give up one after the other do not each list all the others.
+ * successor lists the queue, and finds its predecessor by the tickets, which number the waiters as they join. It puts
+ * that off until the lock is free, so that waiters that give up one after the other do not each list all the others.
  *
  * A handover takes one commit if the holder has seen its successor: the release then takes the lock for it. Otherwise
  * the successor takes the lock with a second commit. The waiter learns of the release from a watch or a local read,
  * which contact no other replica. A stale result cannot break mutual exclusion: either a transaction checks the holder
  * again, or the lease counts from the request that joined the queue, which precedes the release. It must not count from
- * a renewal of the entry, because the release may have got its time before that, and execute after it.
+ * a renewal of the entry, because the release may have got its timestamp before that renewal, and execute after it.
  */
 export class Waiter {
   readonly #options: Claim
@@ -103,7 +103,7 @@ export class Waiter {
   /**
    * Acquires the lock immediately if it is free and has no waiters, however long the response takes. Otherwise waits in
    * the queue. Resolves with null if its entry there has expired: later waiters would hand the lock to each other for
-   * ever, so the caller must queue again. That needs a new id, because the successor may still wait for this one. It
+   * ever, so the caller must queue again. That needs a new id, because the successor may still wait for the old id. It
    * also resolves with null after a transient failure of the first request, once the cluster responds again.
    *
    * @param waitMs rejects with code `held` this long after the call; 0 for no waiting, undefined for no limit
@@ -130,7 +130,7 @@ export class Waiter {
       this.#hasResponse = true
       if (succeeded) return this.#acquired({ token: numberOf(results[0]), since, next: '' })
       const [last, tickets, holder] = state.map((_, at) => textOf(results[at])) as [string, string, string]
-      // Waiters that die, or leave together, leave their count behind.
+      // Waiters that die, or leave together, leave the count of tickets behind.
       const mayBeFree = last === '' && holder === '' && tickets !== ''
       if (!mayWait) {
         if (mayBeFree && (await this.#clearTickets(tickets))) return null
@@ -168,7 +168,7 @@ export class Waiter {
       if (!isTransient(error) || since.ms >= (waitMs ?? Number.POSITIVE_INFINITY)) throw error
       limitWait(0, error)
       this.#events.onRetry(error as CommandError)
-      // The failed request may have queued this waiter, or taken the lock. A new one would wait behind that.
+      // The failed request may have queued this waiter, or taken the lock. A new waiter would wait behind either.
       const freeing = { if: [{ key: keys.holder, equals: value }], then: [{ delete: keys.holder }] }
       await this.#retrying(() =>
         Promise.all([{ then: dequeuing(keys, id) }, freeing].map((each) => store.transaction(each))),
@@ -262,7 +262,7 @@ export class Waiter {
    */
   async #list(): Promise<Map<string, number>> {
     const { keys } = this.#options
-    // In reverse, the page with a ticket is not older than that with its entry. If it lacks one, the waiter has left.
+    // In reverse order, a waiter's ticket is read after its entry. So if the ticket is missing, the waiter has left.
     const values = new Map<string, string>()
     for await (const [name, value] of this.#entries()) values.set(name, value)
     const tickets = new Map<string, number>()
@@ -321,7 +321,7 @@ export class Waiter {
   /** Renews this waiter's keys. A transient failure needs no retry, since the next renewal follows soon. */
   #renew(): void {
     const { store, keys, id } = this.#options
-    // After this long, a lock that is handed over must be renewed first, so the handover would save no round trip.
+    // Withdraw the request for a handover: after so long a wait, the lock would need a renewal before its use anyway.
     this.#renewEntry(this.#withdrawing)
     this.#renewTickets()
     store.transaction({ if: [{ key: keys.last, equals: id }], then: [this.#stay(keys.last, id)] }).catch(() => {})

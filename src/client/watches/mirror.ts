@@ -73,7 +73,7 @@ export class Mirror implements Iterable<[key: string, value: string | null]> {
     return this.#valueOf(key) !== undefined
   }
 
-  /** The value as text; undefined if the key does not exist, and null if it has a collection or a paged string. */
+  /** The value as text; undefined if the key is absent, and null for a collection or a long string changed in parts. */
   get(key: Bytes): string | null | undefined {
     const value = this.#valueOf(key)
     return value && textOf(value)
@@ -195,7 +195,7 @@ function compact(bytes: Uint8Array): Bytes {
   }
 }
 
-/** No decoded text has a lone surrogate, so other keys begin with one. */
+/** The id of a key that is not UTF-8 begins with a lone surrogate, which no decoded text contains. */
 function idOf(key: Bytes): string {
   return typeof key === 'string' ? key : `\ud800${latin1(key)}`
 }

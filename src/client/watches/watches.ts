@@ -89,7 +89,7 @@ export class Watches {
     for (const wake of this.#waiting.splice(0)) wake(rejection)
   }
 
-  /** @param first the connection for the first attempt, instead of that of the watches */
+  /** @param first the connection for the first attempt, instead of the connection that the watches share */
   async #ask(
     group: Uint8Array,
     isOpen: () => boolean,

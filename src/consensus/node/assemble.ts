@@ -70,7 +70,7 @@ export interface FollowerParts extends Pick<ReplicaParts, 'options' | 'security'
 export type AnyParts = ReplicaParts | FollowerParts
 
 /**
- * The parts that the runner of a member needs.
+ * The parts that an `EpochRunner`, which runs a member from epoch to epoch, needs.
  * @internal
  */
 export interface RunnerParts extends Omit<ReplicaParts, 'clock' | 'runtime' | 'platform'> {
@@ -119,7 +119,7 @@ async function openParts<Made>(
   const mayUpgrade = resolved.upgradeAfterMs < Number.POSITIVE_INFINITY
   const disk = await platform.openDisk(data, ownerOf(resolved, asked), resolved.journal ?? DEFAULT_JOURNAL, mayUpgrade)
   try {
-    // Test that the machine can take a snapshot, but only at the first start. At a later one its state is about to be
+    // Test that the machine can take a snapshot, but only at the first start. At a later start its state is about to be
     // replaced, and a crash may have left it unreadable.
     if (disk.isNew) trySnapshot(resolved.machine)
     // Check the id before the directory records it.
@@ -144,7 +144,7 @@ async function openParts<Made>(
   }
 }
 
-/** A follower's ports are never more open than those of the members, so it cannot waive the TLS that they use. */
+/** A follower's ports are never more open than those of the members, so it cannot waive TLS if the members use it. */
 async function followerSecurity(options: ResolvedOptions, { usesTls }: FollowSettings): Promise<Security> {
   const { tls, clientUrl, logger, secret, waivesTls } = options
   const host = URL.parse(clientUrl)?.hostname.replace(/^\[|\]$/g, '') ?? 'localhost'
@@ -271,7 +271,7 @@ function requiresTls(options: ResolvedOptions, self: LocalNode, disk: Disk | nul
 
 /**
  * Returns why a replica must not bootstrap: its peer port is exposed without TLS. An empty directory may replace the
- * lost one of a member whose cluster has no TLS. So the refusal applies only when no such cluster has contacted the
+ * lost disk of a member whose cluster has no TLS. So the refusal applies only when no such cluster has contacted the
  * replica.
  */
 function bootstrapRefusal(options: ResolvedOptions, { address, members }: LocalNode): { refusal: Error } | null {

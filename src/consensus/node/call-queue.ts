@@ -20,7 +20,7 @@ const RETRY_MS = 10
 
 /**
  * Submitting a call runs `footprint` and `stamp` of the state machine. Once a burst of calls has taken this many ms,
- * the others wait, so that the replica handles its peers, and does not take the delay for a pause of its process.
+ * the rest wait, so that the replica handles its peers, and does not take the delay for a pause of its process.
  */
 const BURST_MS = 200
 
@@ -92,7 +92,7 @@ export class CallQueue {
     return this.#holds.add(this.#calls)
   }
 
-  /** Resolves with the result of the only command of the group. Rejects with a `CommandError`. */
+  /** Resolves with the result of the only command of the group (an encoded request). Rejects with a `CommandError`. */
   call(group: Uint8Array, { signals = NO_SIGNALS, read }: CallOptions = {}): Promise<Uint8Array> {
     const aborted = firstAborted(signals)
     if (aborted !== undefined) return Promise.reject(abortedBy(aborted, 'refused'))

@@ -5,7 +5,7 @@ export class ClientUrls {
   readonly #ownId: () => number | null
   readonly #ownUrl: string
   readonly #known = new Map<number, string>()
-  /** The URLs by row of {@link #listed}. The array is replaced, never mutated: servers detect changes by identity. */
+  /** The URLs in the order of {@link #listed}. The array is never mutated: servers detect changes by identity. */
   #urls: readonly string[] = []
   #listed: Membership | null = null
 
@@ -26,7 +26,7 @@ export class ClientUrls {
     return id === this.#ownId() ? this.#ownUrl : (this.#known.get(id) ?? '')
   }
 
-  /** Returns the URLs by row. Clients treat the list as the current membership and discard all other URLs. */
+  /** Returns the URLs in the order of the members. Clients treat them as the membership, and discard all other URLs. */
   list(members: Membership | null): readonly string[] {
     if (this.#listed === members) return this.#urls
     this.#listed = members

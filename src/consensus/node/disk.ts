@@ -58,7 +58,7 @@ export async function openDisk(directory: DataDirectory): Promise<Disk> {
 }
 
 /**
- * Closes the disk of a replica that has not started. After the start, the runner closes the journal and checkpoints.
+ * Closes the disk of a replica that has not started. After the start, `EpochRunner` closes the journal and checkpoints.
  */
 export async function closeDisk({ checkpoints, journal, directory }: Disk): Promise<void> {
   await checkpoints.close()

@@ -94,8 +94,8 @@ export class LocalCalls {
         return encodeGroup([command], hasSession ? (session as GroupOptions) : undefined)
       })
       const send = () => this.#queue('writes').call(group, { signals })
-      // A write first moves the open reads into the log, so that it cannot overtake them. That is skipped on a replica
-      // that has ended: it refuses the write anyway, and would refuse the moved reads too.
+      // A write first resubmits the open reads through the log, so that it cannot overtake them. That is skipped on a
+      // replica that has ended: it refuses the write anyway, and would refuse those reads too.
       const { hasEnded, replica } = this.#options
       return await (hasEnded() && replica.notReady !== null ? send() : this.#order.write(send))
     })
@@ -150,7 +150,7 @@ let hasWarned = false
 
 /**
  * Makes a call of a replica, or refuses it if the caller is a state machine. A machine cannot await the refusal, and an
- * unhandled one would end the process of every replica, so the first is reported as a process warning instead.
+ * unhandled rejection would end the process of every replica, so the first refusal is a process warning instead.
  */
 export function unlessInMachine<Result>(call: () => Promise<Result>): Promise<Result> {
   if (!isInMachine()) return call()

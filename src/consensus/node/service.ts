@@ -47,7 +47,7 @@ import { stateWarnings } from './member/state-warnings.ts'
 import type { ResolvedOptions } from './options.ts'
 import { ReadinessLog } from './readiness-log.ts'
 
-/** The status warning after a final backup. */
+/** The status warning after a final backup, which leaves the cluster read-only so that the backup lacks no write. */
 const READ_ONLY = 'the cluster is read-only since its final backup: run `epaxos resume` to accept writes again'
 
 const NO_FOLLOWER = { followerAgeMs: null, followerLoads: 0, followerStreams: 0, followerForwarded: 0 }

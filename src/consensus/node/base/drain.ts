@@ -13,7 +13,7 @@ const LAST_STAGE_MS = 500
 const POLL_MS = 20
 
 /**
- * A busy replica may suspect its peers for a moment. So only this many polls in a row prove that no other member is
+ * A busy replica may suspect its peers for a moment. So only this many consecutive polls prove that no other member is
  * left to take the clients.
  */
 const ALONE_POLLS = 8
@@ -30,8 +30,8 @@ const ALONE_POLLS = 8
  * - `put-backs`: put back the elements that were popped for clients that left before the reply. Without that,
  *   acknowledged jobs would be lost.
  *
- * Heartbeats report a draining replica as refusing writes, although it still serves them. So no Sentinel names it, and
- * no member forwards to it.
+ * Heartbeats report a draining replica as refusing writes, although it still serves them. So no Sentinel names that
+ * replica as the master, and no member forwards writes to it.
  */
 export type DrainStage = 'announce' | 'workers' | 'idle' | 'busy' | 'all' | 'put-backs'
 
@@ -49,7 +49,7 @@ export interface DrainingPort {
   beginDrain(stage: DrainStage): () => boolean
 }
 
-/** Moves the clients of a replica's ports to other replicas, before it closes. */
+/** Moves the clients of a replica's ports (its servers for clients) to other replicas, before the replica closes. */
 export class Drain {
   readonly ports: Set<DrainingPort> = new Set()
   hasBegun = false

@@ -21,7 +21,7 @@ export class MaxAllowances {
     this.#update()
   }
 
-  /** Returns the most that one command of this client may use. The growth of the state is not limited here. */
+  /** Returns the work, memory and reply size that one command of a client may use. The state may grow without limit. */
   of({ acceptsLargeReplies }: { readonly acceptsLargeReplies: boolean }): Allowance {
     return acceptsLargeReplies ? this.#large : this.#standard
   }

@@ -31,8 +31,8 @@ export const SESSION_TTL_MS = 86_400_000
 export const MIN_SESSION_TTL_MS = 60_000
 
 /**
- * The response to a group of commands. `results` has the status and the reply of each command, in order, and is only
- * valid until the callback returns.
+ * The response to a group: the commands of one request. `results` has the status and the reply of each command, in
+ * order, and is only valid until the callback returns.
  */
 export type GroupResponse =
   | {
@@ -54,7 +54,7 @@ export type GroupResponse =
       readonly notReady?: NotReady['kind']
       /**
        * Present if the outcome is unknown and this replica may still execute the group. Call it before the callback
-       * returns: `listener` then gets the final response, when the group has executed or never can. If that one is
+       * returns: `listener` then gets the final response, when the group has executed or never can. If that outcome is
        * unknown too, this replica will learn no more.
        */
       readonly onSettled?: (listener: Respond) => void
@@ -71,7 +71,7 @@ export type GroupResponse =
 export type BroadcastListener = (from: number, notice: Uint8Array, ageMs: number) => void
 
 /**
- * `from` is the id of the member whose notices may have been lost. `hasEnded` means that their process has ended, by a
+ * `from` is the id of the member whose notices may have been lost. `hasEnded` means that its process has ended, by a
  * restart or a removal: the loss is at most its last notices.
  */
 export type LossListener = (from: number, hasEnded: boolean) => void
@@ -81,7 +81,7 @@ export type Resume = (refusal: NotReady | null) => void
 
 export type Respond = (response: GroupResponse) => void
 
-/** Calls `listener` with the final response to a group: this one, unless the group may still execute here. */
+/** Calls `listener` with the final response to a group: `response` itself, unless the group may still execute here. */
 export function whenSettled(response: GroupResponse, listener: Respond): void {
   if (response.outcome === 'unknown' && response.onSettled !== undefined) response.onSettled(listener)
   else listener(response)
@@ -89,13 +89,13 @@ export function whenSettled(response: GroupResponse, listener: Respond): void {
 
 /**
  * Whether the client's writes outside a session keep waiting beyond the request timeout while the replica is ready.
- * They do for connections and for the embedding application, because no retry could get their results.
+ * They do for a client with a connection and for the embedding application, because no retry could get their results.
  */
 export function awaitsWrites({ account, origin }: Requester): boolean {
   return account !== undefined || origin === 'application'
 }
 
-/** What a front end tells the replica about the client that sent a group. */
+/** What a front end, or port, such as the Redis server, tells the replica about the client that sent a group. */
 export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
@@ -118,8 +118,8 @@ export interface Requester {
   /** Whether a read is `ordered`, instead of `linearizable`, if the local state is too old for its staleness bound. */
   readonly isOrdered?: boolean
   /**
-   * Lets the client write into the reserve above the memory limit. The replica records in `owedBytes`, initially 0, how
-   * much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
+   * Lets the client exceed the memory limit by a small fraction, the reserve. The replica records in `owedBytes`,
+   * initially 0, how much of the reserve the client uses. `unlimited` is for writes that restore what was just removed.
    */
   readonly credit?: { owedBytes: number } | 'unlimited' | undefined
   /**
@@ -141,7 +141,7 @@ export interface Requester {
    * the time with which that read was stamped.
    */
   readonly isRepeat?: boolean
-  /** On a follower: how its client has authenticated. Without it, nothing is forwarded. */
+  /** On a follower (a replica that does not vote): how the client has logged in. Without it, nothing is forwarded. */
   readonly login?: Login
 }
 
@@ -159,7 +159,7 @@ export interface Login {
 export const ANONYMOUS: Login = { id: {} }
 
 export interface FollowerPort {
-  /** The client URL of the member that it follows; null if there is none. */
+  /** The client URL of the member that this follower follows; null if there is none. */
   readonly source: string | null
   /** Null if the local state, with its users, may be read; otherwise the reason. */
   readonly notReadable: NotReady | null
@@ -205,7 +205,7 @@ export interface FollowerStatus {
 export interface Stream {
   /** Adds a group of `count` commands. Submit it at once, through the log, with the returned place and callback. */
   add(count: number, respond: Respond): { readonly place: StreamPlace; readonly respond: Respond }
-  /** Gives up all groups so far, which must be settled: the next one does not wait for them, and none runs after it. */
+  /** Gives up all groups so far, which must be settled. The next group does not wait for them, and they never run. */
   abandon(): void
   /** Returns the stream to the pool once its groups are settled. Call it once, after the last {@link add}. */
   close(): void
@@ -280,7 +280,7 @@ export interface Members {
   readonly epoch: number
   /** The id of the next replica that joins. Ids are never reused. */
   readonly nextId: number
-  /** The members, ordered by row. */
+  /** The members, ordered by row: the index of the part of the log in which a member proposes. */
   readonly members: readonly {
     readonly id: number
     /** The peer address, `HOST:PORT`. */
@@ -411,7 +411,7 @@ export interface NoticeProgress {
 
 /** What a server can subscribe to. A listener must not throw, and `add` returns a function that unsubscribes. */
 export interface ReplicaEvents {
-  /** A server should flush its buffered responses. */
+  /** A turn, one pass of the replica's work on the event loop, has ended: a server should flush its responses. */
   readonly turn: { add(listener: () => void): () => void }
   /**
    * Clients may have failed over (architecture.md, Outages): the process was paused or busy, or the replica lags, or it
@@ -457,16 +457,16 @@ export interface Requests {
   /** Why the replica is not ready; null if it is. One that is not ready serves only `stale` and `min` reads. */
   readonly notReady: NotReady | null
   /**
-   * Whether the replica is not ready because the cluster is changing its epoch, so that failing over would not help,
-   * or because it has just begun to repair its files. A change counts for at most `OUTAGE_SILENCE_MS`, after which
-   * clients may have failed over. An outage or a shutdown ends it.
+   * Whether the replica is not ready because the cluster is changing its epoch, so that failing over would not help, or
+   * because the replica has just begun to repair its files. A change counts for at most `OUTAGE_SILENCE_MS`, after
+   * which clients may have failed over. An outage or a shutdown ends it.
    */
   readonly isChanging: boolean
 
   /**
-   * Calls `resume` once, in a later turn, when the replica {@link isChanging} no more. It gets a refusal if the replica
-   * is not ready, if the change has lasted `limitMs`, or if the account has ended. It must not throw. {@link submit}
-   * and {@link read} wait by themselves.
+   * Calls `resume` once, in a later turn, when the replica {@link isChanging} no more. `resume` gets a refusal if the
+   * replica is not ready, if the change has lasted `limitMs`, or if the account has ended. It must not throw.
+   * {@link submit} and {@link read} wait by themselves.
    *
    * @param limitMs by default the lesser of 1 s and half of the request timeout, or 0 if this replica is being removed
    */

@@ -2,8 +2,8 @@ import type { Membership } from '../../../core/protocol/membership.ts'
 import type { Shares } from '../../../core/protocol/messages.ts'
 
 /**
- * The bounds of {@link ClusterShares.noticeBytes}. After notices are lost, a Redis port broadcasts several at once. If
- * those did not fit, they would be lost too, and the loss would repeat for ever.
+ * The bounds of {@link ClusterShares.noticeBytes}. After notices (broadcasts outside the log) are lost, a Redis port
+ * sends several at once. If they did not fit, they would be lost too, and the loss would repeat for ever.
  */
 const MIN_RETAINED_NOTICE_BYTES = 4 << 10
 const MAX_RETAINED_NOTICE_BYTES = 32 << 20
@@ -33,12 +33,12 @@ export class ClusterShares implements Shares {
     return Math.min(this.own.journalMib || Number.POSITIVE_INFINITY, this.#peerJournalMib)
   }
 
-  /** The share of the journal of one member. That of this replica stands in for a peer that has not reported one. */
+  /** One member's share for the journal. For a peer that has not reported its share, this replica's is returned. */
   journalMibOf(id: number): number {
     return (this.#peers.get(id) ?? this.own).journalMib || Number.POSITIVE_INFINITY
   }
 
-  /** The memory for the backlog: the conflict index, and the outcomes of executed instances. */
+  /** The memory for the backlog, which is kept for members that lag: the conflict index, and the executed instances. */
   get backlogBytes(): number {
     return this.peerBytes / 2
   }

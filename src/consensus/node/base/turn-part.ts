@@ -52,7 +52,7 @@ export interface PartOptions {
   readonly startNonce: Uint8Array
   /** The time after which a request gets a response, whether or not it has completed. */
   readonly requestTimeoutMs: number
-  /** The maximum backlog for down members, in bytes; 0 for no limit, and then the backlog causes no rollover. */
+  /** The most bytes that are retained for members that are down, before a new epoch discards them; 0 for no limit. */
   readonly backlogLimitBytes: number
   readonly maxAllowances: MaxAllowances
   readonly memoryBudget: MemoryBudget
@@ -72,6 +72,6 @@ export interface MemberParts {
   arm(): void
   /** Stops the replica with a fatal error. */
   fail(error: Error): void
-  /** Whether this many bytes fit on the disk, in addition to the reserve. */
+  /** Whether this many bytes fit on the disk, beyond the free space that a replica needs to keep running. */
   hasSpace(bytes: number): boolean
 }

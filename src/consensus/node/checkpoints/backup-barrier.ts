@@ -21,9 +21,10 @@ export interface BackupBarrierParts extends Pick<MemberParts, 'executor'> {
  * the checkpoint was requested.
  *
  * The executed set of one replica is not such a cut. Commands that do not conflict execute in any order, so the replica
- * may have one command but lack another that was acknowledged before the first was sent. A barrier conflicts with
- * everything: when its component ends, every replica has executed the same set, and no command in the set was sent
- * after the response to a command outside it. The checkpoint therefore starts there, before the next component.
+ * may have one command but lack another that was acknowledged before the first was sent. A barrier is an empty batch
+ * that conflicts with everything. When its strongly connected component has executed, every replica has executed the
+ * same set, and no command in the set was sent after the response to a command outside it. The checkpoint therefore
+ * starts there, before the next component.
  *
  * Backups that are requested meanwhile share the next barrier. Checkpoints for restarts and for peers need none.
  */
@@ -31,7 +32,7 @@ export class BackupBarrier {
   readonly #member: BackupBarrierParts
   readonly #take: () => Promise<CheckpointReader>
   #waiting: Waiter[] = []
-  /** A barrier is in flight. No other checkpoint may start, because it would block the one after the barrier. */
+  /** A barrier is in flight. No other checkpoint may start, because it would block the checkpoint of the backup. */
   inFlight = false
 
   /** @param take takes a checkpoint at the next point between two components */

@@ -3,7 +3,7 @@ import type { CheckpointReader } from '../../storage/checkpoints.ts'
 import type { Backup } from '../base/requests.ts'
 import { BACKUP_SECTIONS } from './write-checkpoint.ts'
 
-/** Returns the backup file of a checkpoint. That must have been taken at a point in time of the whole cluster. */
+/** Returns the backup file of a checkpoint, which must have been taken at a consistent cut of the whole cluster. */
 export function backupOf(reader: CheckpointReader, about: BackupInfo): Backup {
   const { header } = reader
   // The other sections are specific to one replica of the old cluster.

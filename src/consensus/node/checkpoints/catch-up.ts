@@ -42,7 +42,7 @@ interface CatchUpParts extends MemberParts {
   readonly proposals: { readonly proposer: { executedElsewhere(slots: Iterable<number>): void } }
 }
 
-/** A part that holds requests which would read the state later. */
+/** A component of the member that holds requests which would read the state later. */
 type Reader = Required<Pick<TurnPart, 'abandon'>>
 
 /**
@@ -58,7 +58,7 @@ export class CatchUp implements TurnPart {
   readonly #checkpointer: Checkpointer
   readonly #sender: CheckpointSender
   readonly #fetcher: CheckpointFetcher
-  /** Chunks that peers requested are still unsent, so turns must call this part. */
+  /** Chunks that peers requested are still unsent, so each turn of the event loop must call {@link background}. */
   hasWork = false
   #stopped = false
   #overtaken = false
@@ -103,7 +103,7 @@ export class CatchUp implements TurnPart {
         const lacking = core.lackingFrom(row)
         return lacking === null ? null : { lacking, executed: coarse(this.#executed, MAX_RUNS) }
       },
-      // A useful checkpoint contains everything executed here plus a missing instance; an installed one does not.
+      // A useful checkpoint contains everything executed here plus a missing instance, so none is installed twice.
       isUseful: (header) => {
         const there = executedBy(header)
         const lacking = core.peersWithCheckpoint.flatMap((row) => core.lackingFrom(row) ?? [])
@@ -171,7 +171,7 @@ export class CatchUp implements TurnPart {
     this.#sender.poll(nowMs)
     const needsCheckpoint = this.#needsCheckpoint
     if (needsCheckpoint) this.#setPaused(true)
-    // The request includes the executed set, so a component in progress must finish first.
+    // The request for a checkpoint lists what has executed, so a partly executed dependency cycle must finish first.
     if (!executor.paused || !executor.betweenComponents) return
     this.#fetcher.poll(nowMs, needsCheckpoint)
     if (this.#fetcher.active) return
@@ -192,13 +192,13 @@ export class CatchUp implements TurnPart {
 
   /**
    * Called when the replica has caught up. Removes the chunks that an interrupted transfer has left. A peer's
-   * checkpoint that was installed stays until this replica has written its own.
+   * checkpoint that was installed stays until this replica has written a checkpoint of its own.
    */
   caughtUp(): void {
     if (this.#installed === 0 && !this.#fetcher.active && !this.#overtaken) this.#store.discardReceived()
   }
 
-  /** The peers are in a later epoch: stops fetching checkpoints of this one. */
+  /** The peers are in a later epoch: stops fetching checkpoints of this member's epoch. */
   overtake(): void {
     this.#overtaken = true
   }
@@ -259,7 +259,7 @@ export class CatchUp implements TurnPart {
     const { executor } = this.#member
     const read = executor.beginRestore((section) => reader.chunks(section))
     await this.#inSlices(read.steps)
-    // If the machine has kept its state, a checkpoint of that may have started meanwhile.
+    // If the machine has kept its old state, a checkpoint of that state may have started meanwhile.
     this.#checkpointer.stop()
     try {
       this.#replace(reader, read)

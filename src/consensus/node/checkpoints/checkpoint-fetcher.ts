@@ -12,7 +12,7 @@ import type { Logger } from '../base/logger.ts'
 /** The maximum number of chunks requested but not yet written. This bounds memory use on a slow disk. */
 const WINDOW = 16
 
-/** If a peer has not responded by then, the next one is asked too. The first to respond becomes the sender. */
+/** If a peer has not responded within this time, the next peer is asked too. The first to respond is the sender. */
 const FIRST_RESPONSE_MS = 500
 
 /** A sender that stalls for this long is asked again. After `MAX_SILENCES` retries, another peer is asked. */
@@ -45,12 +45,12 @@ export interface FetcherOptions {
   readonly epoch: number
   readonly logger: Logger
   readonly send: (row: number, message: CheckpointMessage) => void
-  /** The rows of the peers that are up and may have a checkpoint. */
+  /** The rows (indexes in the membership) of the peers that are up and may have a checkpoint. */
   readonly senders: () => readonly number[]
   /** What the checkpoint of the peer in the row must contain; null if it need not be asked. */
   readonly needed: (row: number) => Needed | null
   readonly isUseful: (header: CheckpointHeader) => boolean
-  /** Whether the disk has space for `bytes`, in addition to its reserve. */
+  /** Whether the disk has space for `bytes`, beyond the free space that a replica needs to keep running. */
   readonly hasSpace: (bytes: number) => boolean
   readonly idOf: (row: number) => number
   /**
@@ -141,7 +141,7 @@ export class CheckpointFetcher {
     if (!isNeeded) return this.#giveUp()
     const receiver = this.#receiver
     if (receiver !== null && receiver.received === receiver.chunkCount) return this.#work(() => this.#install(receiver))
-    // A chunk may have arrived between the last write and the end of that work.
+    // A chunk may have arrived after the last disk write, while `#busy` was still set.
     if (this.#canWrite) return this.#work(() => this.#write())
     if (this.#row < 0 && nowMs >= this.#askAtMs) this.#choose()
     else if (this.#row >= 0 && nowMs - this.#lastActivityMs > this.#timeoutMs) this.#onSilence()
@@ -164,7 +164,7 @@ export class CheckpointFetcher {
     return this.#receiver !== null && this.#unwritten.has(this.#receiver.received + 1)
   }
 
-  /** The link to the peer has closed. The next peer is asked, unless this one reconnects in time. */
+  /** The link to the peer has closed. The next peer is asked, unless the link reopens in time. */
   down(row: number): void {
     if (row !== this.#row) return
     this.#switchPeer(this.#hasBegunWith(row) && this.#next > 1 ? RECONNECT_MS : 0)

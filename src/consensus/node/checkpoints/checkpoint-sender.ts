@@ -21,7 +21,7 @@ export interface SenderOptions {
   readonly send: (row: number, message: CheckpointMessage) => void
   /** Bytes that the link to a peer has not sent yet. */
   readonly unsentBytes: (row: number) => number
-  /** Schedules a turn, because there is more to send. */
+  /** Schedules a turn of the event loop, because there is more to send. */
   readonly arm: () => void
   /** The peer in `row` needs a newer checkpoint, one that contains `needed`. Returns its write progress in percent. */
   readonly wanted: (row: number, needed: Executed) => number

@@ -28,13 +28,13 @@ import { CHECKPOINT_LIMITS, headerOf, type Piece, slicesOf } from './write-check
 const MIN_EXECUTION_MS = 10_000
 const BYTES_PER_EXECUTION_MS = 8 << 10
 
-/** With incremental snapshots, a checkpoint is also due after one instance per this many bytes of the previous one. */
+/** With incremental snapshots, a checkpoint is also due after one instance per this many bytes of the last one. */
 const BYTES_PER_INSTANCE = 1 << 10
 
 /**
  * Large values are cheap to replay for their size, so a journal of them may grow to `growth` times the state before a
- * checkpoint is due. It counts as such if it has this many bytes for each command, and also for each ms of execution,
- * because one command can carry many small values.
+ * checkpoint is due. The values count as large if the journal has grown by `bytesPerCommand` for each command, and by
+ * `bytesPerMs` for each ms of execution, because one command can carry many small values.
  */
 const LARGE_VALUES = { growth: 3, bytesPerCommand: 32 << 10, bytesPerMs: 128 << 10 }
 
@@ -67,22 +67,22 @@ interface Point {
 
 interface CheckpointInProgress {
   readonly writer: CheckpointWriter
-  /** The checkpoint covers the journal up to this value. */
+  /** The checkpoint covers the journal up to the value (the entry) with this number. */
   readonly number: number
   readonly snapshot: CoreSnapshot
   readonly execution: ExecutionSnapshot
   readonly slices: Iterator<Piece, undefined>
   readonly sinceMs: number
-  /** The counters of the previous checkpoint, which apply again if this one is aborted. */
+  /** The counters of the previous checkpoint, which apply again if the checkpoint in progress is aborted. */
   readonly before: Point
   readonly liveBytes: number
   readonly pacing: CheckpointPacing
 }
 
 /**
- * Takes checkpoints (protocol.md §10): a snapshot of the whole replica at a point between two components, written in
- * the background, one slice per turn ({@link CheckpointPacing}). Once the checkpoint is complete and synced, the
- * journal before that point may be trimmed ({@link JournalTrimmer}).
+ * Takes checkpoints (protocol.md §10): a snapshot of the whole replica between two strongly connected components,
+ * written in the background, one slice per turn of the event loop ({@link CheckpointPacing}). Once the checkpoint is
+ * complete and synced, the journal before that point may be trimmed ({@link JournalTrimmer}).
  */
 export class Checkpointer implements TurnPart {
   readonly share: JournalShare
@@ -109,8 +109,8 @@ export class Checkpointer implements TurnPart {
   #lacksState = false
   #retryMs = 0
   /**
-   * When the last checkpoint will have been over for as long as it took. Until then, {@link BYTES_PER_INSTANCE} makes
-   * no checkpoint due.
+   * The end of the rest after the last checkpoint, which lasts as long as that checkpoint took. During the rest,
+   * {@link BYTES_PER_INSTANCE} makes no checkpoint due.
    */
   #restedMs = 0
   #noSpaceReportMs = 0
@@ -174,8 +174,8 @@ export class Checkpointer implements TurnPart {
   /** @param bytes the size of the replayed journal after the last checkpoint */
   replayed(bytes: number): void {
     this.#point = { bytes: this.#member.journal.bytes - bytes, instances: 0, commands: 0, executionMs: 0 }
-    // If a peer's checkpoint was installed, a crash may have lost the cut that follows it, so the cut is repeated. It
-    // is durable before the record of this start, and so before any link opens.
+    // If a peer's checkpoint was installed, a crash may have lost the `cutJournal` that follows, so it is repeated. The
+    // cut is durable before the record of this start, and so before any link opens.
     if (this.#member.options.sessions === null) void this.cutJournal()
   }
 
@@ -263,7 +263,7 @@ export class Checkpointer implements TurnPart {
     return this.#journal.bytesFrom(this.#trimmer.owedFrom)
   }
 
-  /** Whether the backlog takes so much of the journal's share of the disk that it should be discarded. */
+  /** Whether {@link owedBytes} is so much of the journal's share of the disk that a new epoch should discard it. */
   get needsRollover(): boolean {
     return (
       this.#member.options.backlogLimitBytes !== 0 && this.owedBytes > this.share.smallestBytes(this.#lastBytes) / 2
@@ -297,7 +297,7 @@ export class Checkpointer implements TurnPart {
 
   turned(nowMs: number): void {
     const isPoint = this.#flushed && this.#member.executor.betweenComponents
-    // Execution stops after the current component. With a queue of long commands, no turn would end between two.
+    // Execution stops after the current component. With a queue of long commands, no turn would end there.
     if (this.#flushed) this.#member.executor.atPoint = true
     this.#flushed = false
     // The epoch has ended here. Its state belongs in the first checkpoint of the next epoch, which records that end.
@@ -339,7 +339,7 @@ export class Checkpointer implements TurnPart {
     )
   }
 
-  /** Aborts the checkpoint in progress, because the disk needs the space, or the replica is outvoted or stopping. */
+  /** Aborts the checkpoint in progress, as when the disk is full, or the state differs from that of a majority. */
   stop(code: ErrorCode = ErrorCode.closed): void {
     this.#backupBarrier.giveUp()
     this.#wanted.failed(code, 'the checkpoint was aborted')
@@ -370,9 +370,9 @@ export class Checkpointer implements TurnPart {
   get #mayBegin(): boolean {
     if (this.#member.options.machine.isReleased) return false
     if (this.#member.core.isOutvoted) return false
-    // After a peer's checkpoint is installed, the next local one needs a later journal number than the previous one, or
-    // {@link cutJournal} could not rule out that previous one. At the latest, the trial write by which the replica
-    // becomes ready adds a value.
+    // After a peer's checkpoint is installed, the next local checkpoint needs a higher journal number than the last, or
+    // {@link cutJournal} could not tell the two apart. The number rises at the latest with the trial write by which the
+    // replica becomes ready.
     if (this.#member.core.durably.isBlocked && this.#journal.last === this.#number) return false
     return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#backupBarrier.inFlight
   }

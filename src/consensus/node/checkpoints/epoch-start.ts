@@ -13,7 +13,7 @@ export interface EpochStart {
   /** The permanent id of the cluster: 32 hexadecimal digits. */
   readonly clusterId: string
   readonly members: Membership
-  /** The members of the previous epoch. Removed members are notified, and may need the closing checkpoint. */
+  /** The members of the previous epoch. Removed members are notified, and may need this epoch's first checkpoint. */
   readonly previous: Membership
 }
 
@@ -59,8 +59,8 @@ export function epochStartOf(reader: CheckpointReader): EpochStart | null {
 
 /**
  * Reads the current epoch of a data directory, which is the epoch of its newest checkpoint (protocol.md §11); null for
- * epoch 0. If that checkpoint is corrupt, an earlier one of the same epoch supplies the members. Corruption of the
- * state itself is detected and handled during the restore.
+ * epoch 0. If that checkpoint is corrupt, an earlier checkpoint of the same epoch supplies the members. Corruption of
+ * the state itself is detected and handled during the restore.
  *
  * @throws EpaxosError `corrupt` if the epoch cannot be determined: the replica must never rejoin an earlier epoch
  */

@@ -49,7 +49,7 @@ export class FileWatch {
   #checkpointing: Promise<void> | null = null
   #failures = 0
   #retryMs = 0
-  /** The first missing file of the last loss, and when that was repaired; Infinity until then. */
+  /** The first missing file of the last loss, and when the repair ended; Infinity during the repair. */
   #lostPath = ''
   #repairedMs = Number.NEGATIVE_INFINITY
   #stopTimer = () => {}
@@ -126,7 +126,7 @@ export class FileWatch {
       this.#failures = 0
       await files.rewrite(missing)
     }
-    // Only a check that finds all files ends the repair, and clients wait for that, so the next one follows at once.
+    // Only a check that finds all files ends the repair, and clients wait, so the next check follows at once.
     if (!missing.some(({ needsCheckpoint }) => needsCheckpoint)) return isNew ? this.#check() : undefined
     if (!mayCheckpoint || node.member?.state.isRunning !== true || node.member.checkpointer === null) return
     this.#checkpointing = this.#checkpoint(missing).then(() => {

@@ -2,7 +2,7 @@
  * The state of the machine before its first command. A journal that no checkpoint precedes is replayed on top of it:
  * a machine that keeps its state in a file would otherwise apply every command again.
  *
- * It is the only checkpoint of a separate store, because a directory with an ordinary checkpoint has been a member.
+ * It is kept in a separate store, because an ordinary checkpoint would mark the directory as that of a past member.
  */
 
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
@@ -24,8 +24,8 @@ function hasInitialState({ keyspace }: StateMachine): boolean {
 }
 
 /**
- * Stores the state of the machine in a directory that has no journal values yet. It keeps the state of an earlier
- * start, which may have been killed while it restored or overwrote the machine. Rejects with `storage`.
+ * Stores the state of the machine in a directory that has no journal values yet. It keeps what an earlier start has
+ * stored, since that start may have been killed while it overwrote the machine. Rejects with `storage`.
  */
 export async function storeInitialState(open: OpenInitialState, machine: StateMachine): Promise<void> {
   if (!hasInitialState(machine)) return

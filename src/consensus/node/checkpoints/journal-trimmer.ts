@@ -20,11 +20,11 @@ interface TrimmerOptions {
 export class JournalTrimmer {
   /** When the next {@link trim} is due, in ms. */
   nextMs = 0
-  /** The first value with a batch that some member has not executed. */
+  /** The number of the first journal value (entry) with a batch that some member has not executed. */
   owedFrom: number = Number.POSITIVE_INFINITY
   readonly #options: TrimmerOptions
   #trimmedTo = 0
-  /** The time spent on execution when no member last needed a batch from before the checkpoint. */
+  /** The total execution time at the last trim at which no member needed a batch from before the checkpoint. */
   #unowedExecutionMs = 0
 
   constructor(options: TrimmerOptions) {
@@ -38,7 +38,7 @@ export class JournalTrimmer {
    * @param number a restart does not need the journal up to this value
    * @param executionMs the time spent on execution since the start
    * @param dueBytes the growth of the journal at which a checkpoint is due
-   * @param dueExecutionMs the execution time after which one is due
+   * @param dueExecutionMs the execution time after which a checkpoint is due
    */
   trim(nowMs: number, number: number, executionMs: number, dueBytes: number, dueExecutionMs: number): void {
     const { core, journal, share, limits } = this.#options

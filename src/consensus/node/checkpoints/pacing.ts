@@ -18,10 +18,10 @@ const RETAINED_PER_WRITTEN = 1 / 8
 /** From this {@link CheckpointPacing.pressure} on, the checkpoint is written at full speed. */
 const UNTHROTTLED_FROM = 1 / 8
 
-/** After a long command, a turn writes one slice for each turn that the command has displaced, up to this many. */
+/** After a long command, one slice is written for each `TURN_MS` that it blocked the event loop, up to this many. */
 const MAX_MERGED_SLICES = 64
 
-/** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Longer pauses take several. */
+/** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Long pauses chain timers. */
 const MAX_TIMER_MS = 500
 
 interface PacingOptions extends Pick<PartOptions, 'clock'> {

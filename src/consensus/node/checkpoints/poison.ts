@@ -47,7 +47,7 @@ export class PoisonDetector implements ExecutionObserver {
   readonly #earlier: Map<string, UnfinishedInstance>
   /** Whether the file lists an attempt of this process. */
   #isAttempting = false
-  /** The number of commands in the executing batch; 0 during the first attempt at an instance. */
+  /** The number of commands in the executing batch. It stays 0 unless an earlier process has failed at that batch. */
   #commands = 0
 
   /** Observes the executor until {@link stop} or {@link clear}. */
@@ -91,7 +91,7 @@ export class PoisonDetector implements ExecutionObserver {
   }
 
   /**
-   * Stops observing. The unfinished instances stay on record, including one whose command has just thrown.
+   * Stops observing. The unfinished instances stay in the attempts file, including one whose command has just thrown.
    *
    * @param failure what has ended the execution, if anything. `outdated` is the fault of the program, not of a command
    */
@@ -101,7 +101,7 @@ export class PoisonDetector implements ExecutionObserver {
     this.#file.close(this.#isAttempting || this.#earlier.size > 0)
   }
 
-  /** Stops observing, and removes the record. */
+  /** Stops observing, and removes the attempts file with all the instances that it lists. */
   clear(): void {
     this.#isAttempting = false
     this.#earlier.clear()
@@ -125,7 +125,7 @@ export class PoisonDetector implements ExecutionObserver {
   }
 }
 
-/** Returns the number of commands in a batch whose groups have been validated. */
+/** Returns the number of commands in a batch whose groups, one for each request, have been validated. */
 function countCommands(batch: Uint8Array): number {
   const group = new GroupReader()
   let count = 0

@@ -25,13 +25,13 @@ interface BeforeReplay {
   /** The core, restored from the checkpoint. */
   readonly core: CoreStatus
   readonly journal: Journal
-  /** The checkpoint covers the journal up to this value. */
+  /** The checkpoint covers the journal up to the entry with this number. */
   readonly after: number
 }
 
 /**
  * Throws an `EpaxosError` with code `configuration` if an instance is unknown or already in the checkpoint. Call it
- * before the replay: with a mistyped instance, that would run the command that crashes or hangs the process.
+ * before the replay: with a mistyped instance, the replay would run the command that crashes or hangs the process.
  */
 export function assertSkippable(skip: ReadonlySet<string>, state: BeforeReplay): void {
   if (skip.size === 0) return
@@ -57,8 +57,8 @@ export function assertSkippable(skip: ReadonlySet<string>, state: BeforeReplay):
 }
 
 /**
- * Returns what executes in place of a skipped batch: commands that mark the timers that it fires as failed, or they
- * would fire again. Null if it fires none.
+ * Returns what executes in place of a skipped batch: commands that mark its timers (scheduled calls) as failed, or they
+ * would fire again. Null if the batch fires no timer.
  */
 export function inPlaceOf({ footprint, commands }: Batch, { keyspace }: StateMachine): Batch | null {
   const marks: Uint8Array[] = []

@@ -2,7 +2,7 @@ import type { Clock } from '../../base/clock.ts'
 import { Budget, type LongCommandListener } from '../../execution/batch-execution.ts'
 import type { StateMachine } from '../../execution/machine.ts'
 
-/** The work of one turn, in bytes processed. It takes about 10 ms for a machine as fast as the key-value store. */
+/** The work of one turn of the event loop, in bytes processed. The key-value store takes about 10 ms for it. */
 export const WORK_PER_TURN = 8 << 20
 
 /** The time limit per turn, regardless of work units, so that waiting peers do not suspect this replica. */

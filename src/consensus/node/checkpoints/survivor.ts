@@ -186,7 +186,7 @@ async function readState(
   const onMismatch = () => warn(SILENT, MISMATCH)
   const { number } = await restoreCheckpoint({ ...parts, store: kept, journal, identity, openInitialState, onMismatch })
   assertSkippable(skip, { directory: directory.path, members, core, journal, after: number })
-  // No replica gets past the first poison command, so only this replay, which may skip it, can find the next one.
+  // No replica gets past the first poison command, so only this replay, which may skip it, can find a second.
   const poison = new PoisonDetector({
     directory: directory.path,
     epoch: members.epoch,

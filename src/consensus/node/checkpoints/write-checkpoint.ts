@@ -20,7 +20,7 @@ export const STATE_SECTIONS: readonly string[] = [...MACHINE_SECTIONS, 'sessions
 /** The sections that a backup needs. The section `recent`, about recent commands, means nothing in another cluster. */
 export const BACKUP_SECTIONS: readonly string[] = STATE_SECTIONS.filter((name) => name !== 'recent')
 
-/** The time spent per turn, in ms. */
+/** The time spent per turn of the event loop, in ms. */
 const SLICE_MS = 5
 
 /** What a checkpoint holds: its sections, in this order. */

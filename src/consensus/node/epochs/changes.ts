@@ -26,8 +26,8 @@ export type PlannedChange = Exclude<ChangeRequest, { kind: 'upgrade' }> | Extrac
 
 /**
  * Returns a copy of a change request with only the properties of its kind. Its caller may not have checked the types.
- * Throws an `EpaxosError` with code `bad_change` if one has the wrong type: `force: 'false'` would otherwise force the
- * change.
+ * Throws an `EpaxosError` with code `bad_change` if a property or `force` has the wrong type: `force: 'false'` would
+ * otherwise force the change.
  */
 export function checkedChange(request: ChangeRequest, force: boolean | undefined): ChangeRequest {
   if (force !== undefined) typed('force', force, 'boolean')
@@ -84,7 +84,7 @@ export async function changeOf(
   return next
 }
 
-/** Computes the membership of a next epoch with the same members. Throws the same errors as {@link changeOf}. */
+/** Computes the membership for a rollover: a next epoch with the same members. Throws like {@link changeOf}. */
 export function rolloverOf(members: Membership, cluster: ClusterView): Membership {
   return rolledOver(members, incarnationsOf(members, cluster))
 }

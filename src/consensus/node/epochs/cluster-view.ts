@@ -57,13 +57,13 @@ export class ClusterView {
     return id === this.#node.identity.id ? this.#isDurable : !this.memoryOnly.has(id)
   }
 
-  /** The incarnation of a member's data directory, if it is durably recorded here; otherwise null. */
+  /** The incarnation (the random id) of a member's data directory, if it is durably recorded here; otherwise null. */
   incarnationOf(id: number): Uint8Array | null {
     return this.#node.requireMember().incarnations.incarnationOf(id)
   }
 }
 
-/** The row of a replica in the core of a member. While an epoch starts, that is still the core of the previous one. */
+/** The index of a replica in the epoch of `member`. While a new epoch starts, that is still the previous epoch. */
 function rowIn(member: Member, id: number): number {
   return rowOf(member.options.identity.members, id)
 }

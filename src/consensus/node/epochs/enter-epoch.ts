@@ -34,8 +34,8 @@ export async function enterEpoch({ reader, records, ...options }: EnterEpochOpti
 }
 
 /**
- * Merges the peer starts that the sender and this replica know. The replica must remember every start that either has
- * seen; otherwise a new member would accept any copy of a data directory (protocol.md §9).
+ * Merges what the sender and this replica know of each peer's latest process start. The replica must remember every
+ * start that either has seen; otherwise a new member would accept any copy of a data directory (protocol.md §9).
  *
  * @param given the encoded records of the sender
  * @param sender the id of the sender

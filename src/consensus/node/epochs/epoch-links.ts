@@ -44,7 +44,7 @@ export interface EpochLinksOptions extends Pick<EpochRunnerOptions, 'startNonce'
 export class EpochLinks {
   readonly #options: EpochLinksOptions
   readonly #node: NodeState
-  /** While this replica is no member: the highest id that each peer has given it when dialling, by cluster and peer. */
+  /** While this replica is no member: the highest id under which each peer has dialled it, by cluster and peer. */
   readonly #dialledAs = new Map<string, number>()
   /** Ids that are in use in later epochs, and can therefore no longer be given to a learner. */
   readonly #taken = new Set<number>()
@@ -77,8 +77,8 @@ export class EpochLinks {
   }
 
   /**
-   * The transport that the member of the current epoch uses. It sends only to peers in the same epoch: others would
-   * drop the frames, and their links are needed for a checkpoint.
+   * The transport that the member of the current epoch uses. It sends only to peers in the same epoch: other peers
+   * would drop the frames, and need their links to fetch a checkpoint.
    */
   readonly ofMember: MemberTransport = {
     send: (peer, frame) => this.#node.linked.get(peer) === true && this.#options.transport.send(peer, frame),
@@ -116,7 +116,7 @@ export class EpochLinks {
     const verdict = this.#expects(claim) ? 'yes' : await this.#judge(peer, claim, dialled)
     if (verdict !== 'yes') return verdict
     if (claim.epoch > (identity.members?.epoch ?? claim.epoch)) this.#taken.add(peer)
-    // Another replica has become the member with this id; the learner's links would displace its links.
+    // Another replica has become the member with this id; the learner's links would displace that member's.
     else if (isLearner(claim) && this.#taken.has(peer)) return 'row'
     if (claim.durable === false) this.#options.cluster.memoryOnly.add(peer)
     if (dialled) {
@@ -138,8 +138,8 @@ export class EpochLinks {
 
   /**
    * Whether a peer dials this replica under a lower id than before. A replica that replaces a member at the same
-   * address is dialled under its new id, and still under that of the replaced member. A link with the old id would
-   * displace the one over which it receives the state.
+   * address is dialled under its new id, and still under the id of the replaced member. A link with the old id would
+   * displace the link over which it receives the state.
    */
   #isOutdated(peer: string, as: number): boolean {
     const highest = Math.max(as, this.#dialledAs.get(peer) ?? as)

@@ -35,13 +35,13 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly commandLimits: CommandLimits
   /** Whether a rare write may exceed the limit on the work of one command. */
   readonly workCredit: boolean
-  /** The memory and disk space of this replica for the backlog and the links, for sessions, and for the journal. */
+  /** The memory and disk space that this replica sets aside for its peers, for sessions, and for the journal. */
   readonly ownShares: Shares
   /** The delay of an automatic upgrade after all members support a newer version. */
   readonly upgradeAfterMs: number
-  /** Stores when the delay of the automatic upgrade began, so that it survives restarts. Without it, it does not. */
+  /** Stores when the delay of the automatic upgrade began, which would otherwise begin again at each restart. */
   readonly pendingUpgrade?: PendingUpgradeStore
-  /** Creates the engine for a later epoch; the first one uses `engine`. */
+  /** Creates the engine for a later epoch; the first epoch uses `engine`. */
   readonly makeEngine: (members: Membership) => Promise<Engine>
 }
 

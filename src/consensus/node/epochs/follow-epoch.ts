@@ -52,7 +52,7 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
       throw new EpaxosError(ErrorCode.closed, 'this replica has entered another membership epoch in the meantime')
     }
   }
-  // Read the whole checkpoint first, to detect corruption before this replica freezes its member.
+  // Read the whole checkpoint first, to detect corruption before this replica freezes its member: stops its votes.
   for (const { name } of reader.sections) await inSlices(reader.chunks(name), clock, throwIfAborted)
   throwIfAborted()
   const records = (await node.member?.epochEnd.giveWay(start.members)) ?? []

@@ -137,9 +137,9 @@ export class OtherEpochLinks {
   }
 
   /**
-   * Follows peers into an epoch between this replica's and the later one, if no peer of the later one is connected. The
-   * few members that have started it may all be down. The others can start it too, but may need this replica for a
-   * quorum.
+   * Follows peers into an epoch between this replica's and the latest known epoch, if no peer of the latest is
+   * connected. The few members that have started the latest may all be down. The others can start it too, but may need
+   * this replica for a quorum.
    */
   #followOthers({ epoch }: Later, nowMs: number): void {
     const claims = [...this.#peers.values()]
@@ -254,5 +254,5 @@ export class OtherEpochLinks {
 /** The requirement of a cross-epoch request, which any checkpoint satisfies. */
 const ANY_CHECKPOINT: Needed = { lacking: { row: 0, slot: 1 }, executed: { prefix: [0], runs: [] } }
 
-/** A replica from another epoch has executed nothing of this one. */
+/** A replica from another epoch has executed nothing of the sender's epoch. */
 const NOTHING: Executed = { prefix: [], runs: [] }

@@ -24,8 +24,8 @@ export interface RemovedMemberOptions {
 
 /**
  * A removed replica. It serves the checkpoint that ended its last epoch until a quorum of the new members has shown
- * that they hold it, or a later one, durably (protocol.md §11). Shutting it down earlier could lose acknowledged
- * writes.
+ * that they durably hold that checkpoint or a later one (protocol.md §11). Shutting it down earlier could lose
+ * acknowledged writes.
  */
 export class RemovedMember {
   readonly #options: RemovedMemberOptions

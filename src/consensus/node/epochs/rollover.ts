@@ -7,7 +7,7 @@ import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
 
 export interface EpochRolloverOptions {
-  /** The size of the backlog above which the epoch rolls over; 0 for no limit. */
+  /** The size of the backlog above which the epoch rolls over, as {@link EpochRollover} explains; 0 for no limit. */
   readonly limitBytes: number
   readonly node: Pick<NodeState, 'notReady' | 'linked'> & {
     readonly member: Pick<Member, 'backlog' | 'hasSpace'> | null
@@ -99,7 +99,7 @@ export class EpochRollover {
     const nowMs = this.#options.clock.now()
     const before = this.#fetches.get(peer)
     if (before !== undefined && chunk <= before.chunk) return
-    // An earlier fetch that ended or stalled does not count towards this one.
+    // An earlier fetch that ended or stalled does not count towards the current fetch.
     const sinceMs = before !== undefined && isRecent(before, nowMs) ? before.sinceMs : nowMs
     this.#fetches.set(peer, { chunk, sinceMs, atMs: nowMs })
   }

@@ -12,7 +12,7 @@ const STEADY_PART = 1 / 100
 export interface UpgradeTimerOptions {
   /** How long all members must support a newer version before the automatic upgrade. */
   readonly afterMs: number
-  /** Stores when the count began; absent if the replica has no data directory. */
+  /** Stores when the delay began; absent if the replica has no data directory. */
   readonly pendingUpgrade?: PendingUpgradeStore | undefined
   readonly clock: Pick<Clock, 'now' | 'wall'>
   readonly logger: Logger
@@ -47,7 +47,7 @@ export class UpgradeTimer {
     return nowMs - this.#sinceMs >= afterMs && nowMs - this.#steadySinceMs >= STEADY_PART * afterMs
   }
 
-  /** How long ago the delay of a running count has ended, in ms. */
+  /** How long ago the delay ended, in ms. It is valid only while {@link pending} is set. */
   get overdueMs(): number {
     return this.#options.clock.now() - this.#sinceMs - this.#options.afterMs
   }

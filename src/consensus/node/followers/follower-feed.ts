@@ -52,7 +52,7 @@ const HEARTBEAT_MS = 100
 /** A member that has not been ready for this many heartbeats sends its followers away. */
 const NOT_READY_BEATS = 10
 
-/** A checkpoint that no follower loads is kept for this long, for the next one. */
+/** A checkpoint that no follower loads is kept for this long, for the next follower. */
 const UNUSED_MS = 30_000
 
 const NOTHING = new Uint8Array(0)
@@ -104,7 +104,7 @@ export class FollowerFeed {
   readonly #options: FollowerFeedOptions
   #member!: FeedingMember
   #log: FollowerLog | null = null
-  /** The followers by the account of their connection, so that no request can refer to the stream of another. */
+  /** The followers by the memory account of their connection, so that no request can refer to another's stream. */
   readonly #followers = new Map<Account, Follower>()
   #checkpoint: SharedCheckpoint | null = null
   #askedMs = 0
@@ -139,8 +139,8 @@ export class FollowerFeed {
   }
 
   /**
-   * Called within a turn, when a quorum read has confirmed how fresh this member's state is. Followers whose reads have
-   * a staleness bound learn that at once.
+   * Called when a quorum read has confirmed how fresh this member's state is. Followers whose reads have a staleness
+   * bound learn that at once.
    */
   confirmed(): void {
     if (this.#followers.values().some(({ stream }) => stream?.hasBound))
@@ -254,12 +254,12 @@ export class FollowerFeed {
     if (nowMs - this.#askedMs > KEEP_MS) this.reset()
     if (this.#streams > 0) {
       this.#send('heartbeat')
-      // Followers learn their age from this member's quorum reads, and the next of those starts only in a turn.
+      // Followers learn their age from this member's quorum reads, and an idle member starts none unless it is woken.
       if (notReady === null) this.#member.arm()
     } else if (isUnfit) this.#options.flush()
   }
 
-  /** Whether it has stopped cleanly, has been silent for long, or has reconnected under the same name. */
+  /** Whether a follower has stopped cleanly, has been silent for long, or has reconnected under the same name. */
   #isGone(follower: Follower, nowMs: number): boolean {
     if (!isSilent(follower, nowMs)) return false
     const isSuccessor = (other: Follower) => other.report.name === follower.report.name && !isSilent(other, nowMs)

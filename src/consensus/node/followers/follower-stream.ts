@@ -14,9 +14,9 @@ export const EVICTED = new EpaxosError(ErrorCode.notFound, 'the log of this memb
 
 /** The state of the member when it sends. */
 export interface SourceState {
-  /** It has every write that was acknowledged before this time of its clock; null if that is unknown. */
+  /** The member has every write that was acknowledged before this time of its clock; null if that is unknown. */
   readonly freshMs: number | null
-  /** The agreed time; null if it is unknown. */
+  /** The agreed time, which is the median of the members' clocks; null if it is unknown. */
   readonly timeMs: number | null
 }
 

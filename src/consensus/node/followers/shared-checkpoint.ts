@@ -7,8 +7,8 @@ import type { Segment } from './follower-log.ts'
 import type { EpochInfo, Piece } from './messages.ts'
 
 /**
- * After a checkpoint for followers, a member takes no other for this many times as long as that one took, and for at
- * least {@link MIN_REST_MS}.
+ * After a checkpoint for followers, a member waits with the next for this many times as long as the last took, and for
+ * at least {@link MIN_REST_MS}.
  */
 const REST_FACTOR = 9
 const MIN_REST_MS = 10_000

@@ -183,7 +183,7 @@ export class BootstrapGuard {
     }
     if (initialMember === null || isLearning() || silentMs < (this.#wasDialled ? GONE_MS : LISTEN_MS)) return
     if (refusal !== undefined) return this.#contact.reject(refusal)
-    // A cluster of one would serve clients at once, beside the cluster that has dialled. A larger one needs all its
+    // A cluster of one would serve clients at once, beside the cluster that has dialled. A larger cluster needs all its
     // members for the bootstrap, and any member that has kept its disk refuses it.
     if (this.#wasDialled && initialMember.members.members.length === 1) return
     this.#waits = false

@@ -6,19 +6,19 @@ import type { WriteLimits } from './write-limits.ts'
 /** The memory of an instance that has not executed, without its batch and its keys. */
 const OPEN_INSTANCE_BYTES = 512
 
-/** With a member down, the epoch rolls over when the backlog fills this part of its share, so that no client waits. */
+/** With a member down, a new epoch discards the backlog at this fraction of its memory, so that no client waits. */
 const ROLLOVER = 3 / 4
 
 /** An excess of memory throttles writes only after this long. If all members keep up, it is truncated sooner. */
 const TRUNCATION_MS = 400
 
-/** While no rollover is possible, the backlog may exceed its share by this fraction in a minute, then more slowly. */
+/** While it cannot be discarded, the backlog may exceed its memory by this fraction in a minute, then more slowly. */
 const STEP = 1 / 8
 
 /** Writes are throttled from this multiple of the operator's limit. The backlog then grows in steps of the limit. */
 const FREE_LIMITS = 2
 
-/** A brief excess of that is normal: if a rollover is possible, it happens within a few seconds. */
+/** An excess over {@link FREE_LIMITS} throttles only after this long, in which a new epoch usually discards it. */
 const ROLLOVER_MS = 5000
 
 const CHECK_MS = 5
@@ -37,8 +37,8 @@ interface BacklogLimitsParts extends MemberParts {
  * Bounds the backlog: the instances that are retained because some member has not executed them (protocol.md §11). A
  * rollover to a new epoch discards it, but waits for a state transfer. There are two bounds:
  *
- * - Its memory has a share. Above that, no batch of clients is proposed until instances are truncated. If that takes
- *   long, a member is down or lags: the epoch must roll over, and writes are throttled until it does.
+ * - It has a share of the memory. Above that share, no batch of clients is proposed until instances are truncated. If
+ *   that takes long, a member is down or lags: the epoch must roll over, and writes are throttled until it does.
  * - Its whole size has the operator's limit. Far above that, writes are throttled while the rollover is postponed.
  */
 export class BacklogLimits implements TurnPart {
@@ -97,7 +97,7 @@ export class BacklogLimits implements TurnPart {
     const allowedBytes = this.#memoryThrottle.check(this.memoryBytes, shareBytes, STEP * shareBytes, nowMs)
     this.#isThrottled = allowedBytes < Number.POSITIVE_INFINITY
     if (!this.#isThrottled) this.#freeMs = nowMs
-    // When throttling begins, nothing is allowed until the queued groups have timed out. They would otherwise use up at
+    // When throttling begins, nothing is allowed until the queued writes have timed out. They would otherwise use up at
     // once what the throttle allows in a long time.
     const queueTimeoutMs = options.requestTimeoutMs / 2
     const maxBytes = this.#isThrottled && nowMs - this.#freeMs <= queueTimeoutMs ? 0 : allowedBytes
@@ -105,7 +105,7 @@ export class BacklogLimits implements TurnPart {
     this.isPaused = this.#isThrottled ? maxBytes === 0 : this.memoryBytes > shareBytes
   }
 
-  /** Unless a state transfer postpones the rollover, the epoch rolls over, or the failure to do so is logged. */
+  /** Throttles only while a state transfer postpones the rollover. Otherwise the rollover runs, or logs its failure. */
   #limitSize(nowMs: number): void {
     const { options, core, limits } = this.#member
     const limitBytes = options.backlogLimitBytes

@@ -15,7 +15,7 @@ export interface Backlog {
   readonly lags: readonly LagById[]
 }
 
-/** How far a member lags. It is named by its id, which unlike its row stays the same in the next epoch. */
+/** How far a member lags. It is named by its id, which unlike its index stays the same in the next epoch. */
 export interface LagById extends Omit<Lag, 'peer'> {
   readonly id: number
   /** Whether it has not executed what this replica had executed a second ago, however few instances that is. */

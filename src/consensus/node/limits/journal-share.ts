@@ -23,7 +23,7 @@ export interface JournalShareParts extends MemberParts {
   readonly options: PartOptions & {
     readonly memoryLimit: Pick<MemoryLimit, 'undersized'>
     readonly listener: {
-      /** Sends the execution to a learner, which needs the journal from `oldestValue` on. Null until one joins. */
+      /** Sends executed batches to a learner, which needs the journal from entry `oldestValue` on; null without one. */
       readonly feed: { readonly oldestValue: number } | null
       /** Called at each poll while the backlog must be discarded, although that aborts a state transfer. */
       onOverdue(): void
@@ -49,7 +49,7 @@ export interface JournalShareParts extends MemberParts {
  * if such a needed member only drains its clients before a shutdown, that stops all writes too.
  */
 export class JournalShare {
-  /** The rows of the members that are {@link BEHIND_MS} behind. Time decides, as few instances can be many bytes. */
+  /** The indexes of the members that are {@link BEHIND_MS} behind. Time decides, as few instances can be many bytes. */
   behindInTime: readonly number[] = []
   isThrottled = false
   readonly #member: JournalShareParts

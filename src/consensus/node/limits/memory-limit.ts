@@ -23,8 +23,8 @@ const FULL = 1 / 100
 const RECOVERED = 1 / 20
 
 /**
- * While the quorum needs a member with an undersized disk, the data may grow to this multiple of its limit, which is a
- * fifth of its volume.
+ * While the quorum needs a member whose disk is too small for the data, the data may grow to this multiple of that
+ * member's limit. The result is a fifth of its volume.
  */
 const STRETCH = 8 / 5
 
@@ -215,7 +215,7 @@ export class MemoryLimit implements TurnPart {
   }
 }
 
-/** The growth that one attempt to execute a group may cause. */
+/** The growth of the state that one attempt to execute a group, the commands of one request, may cause. */
 export interface Grant {
   readonly bytes: number
   /** The most bytes that any attempt would get now. A write that needs more gets `memory_full`, and is not resent. */
@@ -273,9 +273,9 @@ const MOVE_FACTOR = 2
 export const UNLIMITED_GRANT: Grant = { bytes: Number.POSITIVE_INFINITY, room: Number.POSITIVE_INFINITY }
 
 /**
- * Far below the limit, an attempt gets extra growth, so that a small command with a large effect does not halt. It gets
- * this fraction of what is left of half this member's share of the free room, up to `MAX_EXTRA_BYTES`. So any number of
- * groups leave the other half.
+ * Far below the limit, an attempt gets extra growth, so that a small command with a large effect does not halt. Half of
+ * this member's share of the free room is available for that. An attempt gets this fraction of what is left of that
+ * half, up to `MAX_EXTRA_BYTES`.
  */
 const EXTRA = 1 / 64
 const MAX_EXTRA_BYTES = 4 << 20
@@ -298,7 +298,7 @@ export class Reservations implements GrowthGrants {
   readonly #loans = new Set<Grant>()
   readonly #lentBytes = new WeakMap<object, number>()
   /**
-   * The net bytes that this replica's clients have freed lately. Any client may borrow them beyond its small credit: a
+   * The net bytes that this replica's clients have freed lately. Any client may borrow them beyond its own credit: a
    * worker may pop a job through one connection, and record it through another.
    */
   #freedBytes = 0
@@ -357,8 +357,8 @@ export class Reservations implements GrowthGrants {
    *
    * @param freeBytes negative if the reserve is in use
    * @param owedBytes null for a client without credit
-   * @param openBytes what all members have reserved, if each has as much as this one. No member sees the open loans of
-   * the others, so they count twice against the reserve, and together take at most half of it
+   * @param openBytes what all members have reserved, if each has as much as this member. No member sees the open loans
+   * of the others, so they count twice against the reserve, and together take at most half of it
    */
   #available(freeBytes: number, parts: number, owedBytes: number | null, isMove: boolean, openBytes = 0): number {
     const ownBytes = Math.max(freeBytes - openBytes, 0) / parts

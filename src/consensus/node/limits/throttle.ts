@@ -1,4 +1,4 @@
-/** While throttled, the backlog may grow by one step in this time, by the next in twice this time, and so on. */
+/** While throttled, the backlog may grow by `stepBytes` in this time. Each further step takes twice as long. */
 const STEP_MS = 60_000
 
 /**
@@ -9,8 +9,8 @@ const SHARE = 16
 const PART = 8
 
 /**
- * Throttles writes while a backlog is above a bound, and cannot be discarded. The backlog then grows ever more slowly,
- * but writes never stop completely.
+ * Throttles writes while the backlog, which is retained for members that lag, is above a bound. The backlog then grows
+ * ever more slowly, but writes never stop completely.
  */
 export class Throttle {
   readonly #graceMs: number

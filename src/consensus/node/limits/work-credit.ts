@@ -23,7 +23,7 @@ const LOG_INTERVAL_MS = 10_000
 export class WorkCredit {
   readonly #clock: Pick<Clock, 'now'>
   readonly #logger: Logger
-  /** From when the balance is positive, in ms. It is full {@link REFILL_MS} later. */
+  /** The time in ms at which the credit, which refills steadily, passes zero. It is full {@link REFILL_MS} later. */
   #positiveFromMs = Number.NEGATIVE_INFINITY
   #closedUntilMs: number
   /** When each message was last logged, in ms. */
@@ -53,7 +53,7 @@ export class WorkCredit {
     this.#logger.warn(fields, message)
   }
 
-  /** Grants no credit for this many ms from now. It never shortens a closure. */
+  /** Grants no credit for this many ms from now. An earlier call that denies the credit for longer still holds. */
   close(ms = REFILL_MS): void {
     this.#closedUntilMs = Math.max(this.#closedUntilMs, this.#clock.now() + ms)
   }

@@ -11,14 +11,14 @@ export const JOURNAL_FULL = 'the journal fills its share of the disk: writes wai
 
 const NEEDED_PEER_FULL = 'the quorum needs a member that refuses writes, and whose disk is too small for the data'
 
-/** Groups up to this size are accepted even when {@link WriteLimits.journalCreditBytes} is used up. */
+/** Requests up to this size are accepted even when {@link WriteLimits.journalCreditBytes} is used up. */
 const SMALL_BYTES = 4 << 10
 
 /**
- * Refuses groups because of what they would change: any write in a read-only epoch, and writes that need space on the
- * disk, in the backlog for a lagging member, or in the session registry. The components that monitor these resources
- * set the fields. Read-only groups need no space, unless a session orders them: the registry then records their request
- * numbers.
+ * Refuses groups (the commands of one request) because of what they would change: any write in a read-only epoch, and
+ * writes that need space on the disk, in the backlog for a lagging member, or in the session registry. The components
+ * that monitor these resources set the fields. Read-only groups need no space, unless a session orders them: the
+ * registry then records their request numbers.
  *
  * A write is refused because:
  * - the disk is nearly full (`member/space.ts`);

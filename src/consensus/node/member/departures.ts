@@ -23,7 +23,7 @@ export class Departures {
   #waits = 0
   /** When the last gap or its wait ended, in ms. */
   #endedMs = Number.NEGATIVE_INFINITY
-  /** Whether proposals have waited, and have had no turn since. */
+  /** Whether proposals have waited, and have had no chance to be sent since. */
   #owesTurn = false
 
   constructor(member: DeparturesParts) {

@@ -30,7 +30,7 @@ export interface InFlight {
   readonly proposals: readonly UnexecutedGroup[]
   readonly reads: readonly CarriedReads[]
   readonly watches: readonly WatchRequest[]
-  /** The agreed time as it was last known, so that a carried request does not find a key that had already expired. */
+  /** The cluster's time as it was last known, so that no request finds an expired key again in the next epoch. */
   readonly time: KnownTime | null
 }
 
@@ -42,7 +42,7 @@ export function refuse({ proposals, reads, watches }: InFlight, code: ErrorCode,
   }
 }
 
-/** The retry delay after a failure to write the closing checkpoint. */
+/** The retry delay after a failure to write the closing checkpoint, which is the first of the next epoch. */
 const RETRY_MS = 2000
 
 interface EndingParts {
@@ -114,11 +114,11 @@ export class EpochEnd {
     return true
   }
 
-  /** Called at the end of each turn. Starts the closing checkpoint once the epoch has reached its final state. */
+  /** Called after each turn of the event loop. Starts the closing checkpoint once the epoch has its final state. */
   beginIfDue(): void {
     const { options, core, executor } = this.#member
     const { next } = options.epochs
-    // A majority has another state. The next epoch would start from this one's, and the difference would be hidden.
+    // A majority has another state. The next epoch would start from this member's state, and hide the difference.
     if (core.isOutvoted) return
     if (next === null || !executor.betweenComponents) return
     if (rowOf(next, options.identity.id) < 0) this.#endNotices()
@@ -126,8 +126,8 @@ export class EpochEnd {
   }
 
   /**
-   * Tells the peers that this removed member broadcasts no more notices, so that they need not suspect that one was
-   * lost. The end of the epoch does not wait for that message.
+   * Tells the peers that this removed member broadcasts no more notices (messages outside the log), so that they need
+   * not suspect a loss. The end of the epoch does not wait for that message.
    */
   #endNotices(): void {
     const { options, proposals } = this.#member
@@ -163,8 +163,8 @@ export class EpochEnd {
   /**
    * Writes the closing checkpoint: the state after the change and the commands in a dependency cycle with it, which is
    * the initial state of the next epoch. Retries until it is complete and synced; rejects after {@link stop}, or if it
-   * is unknown whether the checkpoint has reached the disk. The replica keeps voting until it is nearly complete. The
-   * whole journal then belongs to the closed epoch, so the checkpoint is ordered after it.
+   * is unknown whether the checkpoint has reached the disk. The replica keeps voting until the checkpoint is nearly
+   * complete. The whole journal then belongs to the closed epoch, so the checkpoint is ordered after it.
    *
    * Clients wait during this. The state itself is therefore omitted if the last checkpoint and the journal contain it;
    * the first checkpoint that is taken in the next epoch includes it.
@@ -211,7 +211,7 @@ export class EpochEnd {
     return store.complete.length > 0 || identity.members.epoch === 0
   }
 
-  /** Freezes the member, so that no more records of the closed epoch reach the journal. */
+  /** Freezes the member: it stops voting, so that no more records of the closed epoch reach the journal. */
   async #seal({ members }: EpochStart): Promise<FinalFields> {
     const { incarnations, options } = this.#member
     this.#member.freeze(true)
@@ -263,7 +263,7 @@ export class EpochEnd {
       'replica is behind: peers are in a later membership epoch; fetching a checkpoint',
     )
     member.freeze(true)
-    // The last turn may have executed the change.
+    // `freeze` runs the member once more, which may have executed the change.
     if (!epochs.isOpen) {
       member.freeze(false)
       throw endsHere()

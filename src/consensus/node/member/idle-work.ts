@@ -1,7 +1,7 @@
 import type { StateMachine } from '../../execution/machine.ts'
 import type { MemberParts, TurnPart } from '../base/turn-part.ts'
 
-/** Lets the state machine finish its maintenance when no more commands arrive, in one step per poll. */
+/** Lets the state machine finish its maintenance when no more commands arrive, in one step every 25 ms. */
 export class IdleWork implements TurnPart {
   readonly #machine: StateMachine
 

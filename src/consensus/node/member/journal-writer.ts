@@ -14,7 +14,7 @@ interface JournalWriterParts extends MemberParts {
   }
 }
 
-/** Appends records to the journal, one value per turn. */
+/** Appends records to the journal. Those of one turn of the event loop form one numbered entry, called a value. */
 export class JournalWriter {
   readonly #member: JournalWriterParts
   /** Rejects the promises that wait for the journal. */

@@ -54,7 +54,7 @@ export class KeyTrail {
     return this.#written - at <= WORDS
   }
 
-  /** Whether the footprint at the position touches the key, or writes its namespace; false if it is gone. */
+  /** Whether the footprint at the position touches the key, or writes its whole key prefix; false if it is gone. */
   touches(at: number, lo: number, hi: number, namespace: KeyHash): boolean {
     if (!this.has(at)) return false
     const start = (at % WORDS) + 1

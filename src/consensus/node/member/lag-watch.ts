@@ -3,24 +3,24 @@ import { Refuses } from '../../../core/protocol/messages.ts'
 import type { MemberParts, PartOptions, TurnPart } from '../base/turn-part.ts'
 import type { NoticeExchange } from '../notices/notice-exchange.ts'
 
-/** A member this far behind a majority gives up its clients, and is not ready until within {@link CAUGHT_UP_MS}. */
+/** A member this far behind a majority disconnects its clients, and is not ready until within {@link CAUGHT_UP_MS}. */
 const LAG_MS = 2000
 const CAUGHT_UP_MS = 500
 
 /**
- * Until a member lags, its measurements overlap, and one begins at this interval. One at a time would notice the lag
- * only when it is far above the threshold, and the writes in flight would then take too long to get their replies.
+ * Until a member lags, overlapping measurements of its lag begin at this interval. A single one would end only when the
+ * lag is far above the threshold, and the writes in flight would then take too long to get their replies.
  */
 const OVERLAP_MS = 100
 
-/** A member that gave up its clients must keep up this long before it is ready again. Each relapse doubles the time. */
+/** The probation: how long a member that has lagged must keep up before it is ready. Each relapse doubles it. */
 const FIRST_PROBATION_MS = 5000
 const MAX_PROBATION_MS = 80_000
 
 /** A member that has not been behind for this long has no probation. */
 const RELAPSE_MS = 300_000
 
-/** The notice by which a member asks its peers to yield, that is, to execute more slowly; and how long it is valid. */
+/** The broadcast by which a member asks its peers to yield (to execute more slowly), and how long it is valid. */
 export const CATCHING_UP: Uint8Array = Uint8Array.of(0x43)
 export const YIELD_MS = 1000
 
@@ -57,12 +57,12 @@ interface LagWatchParts extends MemberParts {
  * that one number, so those that lag are a minority. A measurement ends when nothing is left to execute: a member that
  * waits for its links is not slow.
  *
- * Lag never adds to another failure: without a ready majority of other members, it ends at once, and so does the
- * probation. So with one of three down, or two of three slow, a slow member may stay ready while its requests time out.
+ * Lag never adds to another failure: without a ready majority of other members, the lag and the probation end at once.
+ * So with one of three down, or two of three slow, a slow member may stay ready while its requests time out.
  *
  * Executing the commands of others costs almost as much as serving clients, so under full load a lag would hardly
- * shrink, and the transfer of a checkpoint would leave a new one. A member that catches up therefore asks its peers to
- * yield.
+ * shrink, and a new lag would arise during the transfer of a checkpoint. A member that catches up therefore asks its
+ * peers to yield.
  */
 export class LagWatch implements TurnPart {
   isLagging = false

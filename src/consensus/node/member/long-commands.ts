@@ -6,7 +6,7 @@ const MAX_SLOWDOWN = 10
 /** State machines meter their work in ns. */
 const NS_PER_MS = 1e6
 
-/** At most this many ms of CPU time count towards explaining a gap between two turns. */
+/** At most this many ms of CPU time count towards explaining a gap between two turns of the event loop. */
 const MAX_CPU_MS = 2000
 
 /** The CPU time is examined after a gap of this many ms between two turns. An idle replica has shorter gaps. */
@@ -31,7 +31,7 @@ const IDLE_SILENT_MS = 250
 /** A slice of execution that takes this many ms may delay the peers too, because they execute the same commands. */
 const LONG_EXECUTION_MS = 10
 
-/** The notice by which a replica tells its peers that a long command was the reason for its silence. */
+/** The broadcast by which a replica tells its peers that a long command was the reason for its silence. */
 export const WAS_BUSY: Uint8Array = Uint8Array.of(0x42)
 
 interface LongCommandsParts extends MemberParts {
@@ -51,7 +51,7 @@ interface LongCommandsParts extends MemberParts {
  * Their sum is bounded too. A part of each command always counts. And local work, such as a stale read, counts in full
  * once the replica has listened in vain for a quorum, or its disk hangs: that work is not why requests wait.
  *
- * The clock itself is not stopped: the agreed time, round trips and the age of stale reads need the real time.
+ * The clock itself is not stopped: key expiry, round trips and the age of stale reads need the real time.
  *
  * A long read runs on one replica, which its peers treat as down meanwhile. If they lack a quorum without it, they
  * refuse requests until it ends.

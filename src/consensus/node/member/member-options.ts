@@ -32,7 +32,7 @@ import type { InstanceObservers } from './instance-observers.ts'
 import type { LagHistory } from './lag-watch.ts'
 import type { Space } from './space.ts'
 
-/** The environment and the settings of a replica, which its runner passes on to each member. */
+/** The environment and the settings of a replica, which it passes on to the `Member` of each epoch. */
 export interface NodeOptions {
   /** The nonce of this start: 16 random bytes. */
   readonly startNonce: Uint8Array
@@ -67,8 +67,8 @@ export interface NodeOptions {
   /** The round trip to a majority, in ms, from which the cluster counts as spanning regions. Only tests lower it. */
   readonly wideAreaMs?: number
   /**
-   * Lets a test decide whether the next proposal is thrifty, which asks only the nearest quorum for votes. By default
-   * it is while conflicts are frequent, which the argument tells.
+   * Lets a test decide whether the next proposal is thrifty, which asks only the nearest quorum for votes. By default a
+   * proposal is thrifty if `isFrequent`, which says that conflicts are frequent.
    */
   readonly isThrifty?: (isFrequent: boolean) => boolean
   /** A link with this many unsent bytes counts as congested; `CONGESTED_BYTES` by default. */
@@ -164,6 +164,6 @@ export interface MemberListener {
   asked(peer: number, ask: CheckpointAsk): void
   /** Whether a state transfer is postponing the rollover to a new epoch, which would abort it. */
   isPostponed(): boolean
-  /** Called while the backlog fills the journal so far that it must be discarded, even during a state transfer. */
+  /** Called while the journal retains so much for lagging members that a new epoch cannot wait for a state transfer. */
   onOverdue(): void
 }

@@ -30,7 +30,7 @@ const REASONS: Record<MemberPhase, NotReady | null> = {
 /** The phase of a member. Only the member changes it, except that the watch of the disk sets {@link isSuspended}. */
 export class MemberState {
   phase: MemberPhase = 'replaying'
-  /** Whether the phase has turns. It is a field, like {@link notReady}, because every request and frame reads it. */
+  /** Whether the member works in this phase. Like {@link notReady}, it is a field, because every request reads it. */
   isRunning = false
   /** Why the phase admits no requests; null if it does. */
   notReady = REASONS.replaying

@@ -15,7 +15,7 @@ import type { MemberOptions } from './member-options.ts'
 import type { MemberStateView } from './member-state.ts'
 import type { PeerFrames } from './peer-frames.ts'
 
-/** A longer gap between two turns, apart from long work, means that the process was paused, as by SIGSTOP. */
+/** If the event loop stands still for longer, apart from long work, the process was paused, as by SIGSTOP. */
 export const STALL_MS = 1000
 
 const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
@@ -67,7 +67,7 @@ export class Outages implements TurnPart {
   #aheadMs = Number.POSITIVE_INFINITY
   /** The quorum read that execution waits for after a pause, and the number of its probe; null if there is none. */
   #check: { readonly read: ReadOfAll; readonly probe: number } | null = null
-  /** The sum of the pauses since a quorum last responded, in ms. Clients were not served between them either. */
+  /** The sum of the pauses since a quorum last responded, in ms. No client was served between the pauses either. */
   #earlierMs = 0
 
   constructor(member: OutageParts) {
@@ -177,7 +177,7 @@ export class Outages implements TurnPart {
 
   /**
    * Begins an outage after a long gap, but first responds to what has executed. The member is not ready meanwhile, so
-   * the requests that clients have pipelined behind those are not accepted.
+   * the requests that clients have pipelined behind the executed ones are not accepted.
    */
   #beginAfterGap(gapMs: number): void {
     const member = this.#member

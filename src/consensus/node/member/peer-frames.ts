@@ -26,15 +26,15 @@ export interface PeerFramesParts {
 /** A slow network sends this much in a few ms. */
 export const CONGESTED_BYTES = 64 << 10
 
-/** A link has a bulk connection for large batches, and a main one, which may always use this fraction of its memory. */
+/** A link has a bulk connection for large batches, and a main one, which gets at least this part of their memory. */
 const MIN_MAIN_SHARE = 1 / 8
 
 /** Longer frames are split, because each received frame is a sign of life, even on a slow link. */
 const FRAME_BYTES = 1 << 20
 
 /**
- * Packs the messages of one turn into one frame per peer, and unpacks received frames. The core identifies peers by
- * row, the transport by id.
+ * Packs the messages of one turn of the event loop into one frame per peer, and unpacks received frames. The core
+ * identifies peers by row, which is their index in the membership, and the transport by id.
  */
 export class PeerFrames {
   readonly #member: PeerFramesParts
@@ -42,7 +42,7 @@ export class PeerFrames {
   /** The encoded messages of this turn, by row. */
   readonly #parts: Uint8Array[][]
   readonly #partBytes: number[]
-  /** The bytes of messages since the last one with a batch, by row. If no more are unsent, no batch is queued. */
+  /** The bytes queued since the last batch, by row. That batch has left once the send queue is no longer than this. */
   readonly #bytesSinceBatch: number[]
   /** The peers whose messages are kept until their first link is up, as a bit set of rows. */
   #awaited: Votes = 0
@@ -119,8 +119,8 @@ export class PeerFrames {
 
   /**
    * Adds messages to the frames of this turn. Encodes each message once, however many receivers it has. A peer whose
-   * link is full gets no batches or footprints, and requests them later. Its other messages are still sent, and could
-   * keep the link full forever. So a batch always passes if no other one is queued.
+   * link is full gets no batches or footprints (the hashes of their keys), and requests them later. Its other messages
+   * are still sent, and could keep the link full forever. So a batch always passes if no other one is queued.
    */
   add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void {
     let last: AnyMessage | null = null

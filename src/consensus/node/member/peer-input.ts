@@ -41,7 +41,7 @@ interface ReceivingParts {
   readonly turns: Pick<Turns, 'arm' | 'react' | 'yieldUntil'>
 }
 
-/** Passes the links, frames and notices of the peers of one epoch to the parts of a member. Peers are given by id. */
+/** Passes the connections and messages of the peers of one epoch to the parts of a member. Peers are given by id. */
 export class PeerInput {
   readonly #member: ReceivingParts
 
@@ -113,7 +113,7 @@ export class PeerInput {
     if (isCoreMessage(message)) return core.receive(row, message)
     if (message.type === MessageType.batchFootprint) return core.learnFootprint(message)
     if (message.type === MessageType.batchMissing) return transfers.onMissing(row, message)
-    // Anything that this message produces for clients is sent at the end of a turn.
+    // Anything that this message produces for clients is sent only in a turn of the member, so schedule one.
     this.#member.turns.arm()
     if (isNoticeMessage(message)) options.notices.receive(row, message)
     else if (message.type === MessageType.forward) {

@@ -171,7 +171,7 @@ export class Recorder {
     })
   }
 
-  /** How far the agreed time is ahead of the local monotonic clock. */
+  /** How far the agreed time, the median of the members' clocks, is ahead of the local monotonic clock. */
   #aheadMs(): number {
     const { time, options } = this.#member
     const { clock } = options
@@ -276,7 +276,7 @@ export class Recorder {
     })
   }
 
-  /** Returns the most recent recorded instances that touch the key or write its namespace, newest first. */
+  /** Returns the most recent recorded instances that touch the key or write its whole key prefix, newest first. */
   touching(key: Uint8Array, max: number): InstanceId[] {
     const keys = new FootprintBuilder()
     const { keyspace } = this.#member.options.machine
@@ -307,7 +307,7 @@ export class Recorder {
   }
 }
 
-/** Barriers, readiness probes and the like touch no key: they are empty, or their only group has no commands. */
+/** Barriers, readiness probes and the like touch no key: they are empty, or their only request has no commands. */
 function isInternalBatch({ commands }: Batch): boolean {
   return (
     commands.length < GROUP_HEADER_BYTES || (groupSize(commands, 0) === commands.length && readU32(commands, 8) === 0)

@@ -77,7 +77,7 @@ export class SpaceWatch implements TurnPart {
   poll(nowMs: number): void {
     if (this.#stop === null || this.#everyMs <= this.#pauseMs) return
     this.#adjust()
-    // The new interval starts now, so it could end later than the old one.
+    // `#adjust` has restarted the timer, which delays its next check. So check now if the shorter interval has passed.
     if (nowMs >= this.#checkedMs + this.#everyMs) this.#beginCheck()
   }
 

@@ -58,7 +58,7 @@ interface Transfer extends InstanceId {
 class PeerTransfers {
   /** The transfers by `row.slot`, oldest first. */
   readonly byInstance = new Map<string, Transfer>()
-  /** The frames of this turn, and their size. */
+  /** The frames of this turn of the event loop, and their size. */
   frames: Uint8Array[] = []
   frameBytes = 0
   /** The size of all frames so far, including those of this turn. */
@@ -152,8 +152,8 @@ export class Transfers {
       core.receive(from, message)
       if (this.#isLarge(message)) this.#onLarge(from, message)
     } else if (this.#isDecided(message)) {
-      // The batch may have been discarded here. Any request about a committed instance gets the same response, so the
-      // core is given one that needs no batch.
+      // The instance is committed, and its batch may have been discarded here. The core responds alike to every request
+      // about a committed instance, so the message is replaced with a TryRecover, which needs no batch.
       core.receive(from, { type: MessageType.tryRecover, epoch, row, slot })
     } else {
       const own = core.knownBatch(row, slot)
@@ -194,8 +194,8 @@ export class Transfers {
           continue
         }
         if (receiver === to) this.#sendFootprint(to, transfer)
-        // A transfer to a third member counts only while that member is up. If it has begun a recovery and then gone
-        // silent, all members that send it the batch would otherwise wait for each other.
+        // A transfer to a third member counts only while that member is up. If that member has begun a recovery and
+        // then gone silent, all members that send it the batch would otherwise wait for each other.
         const isAwaited = receiver === to || (alive && !this.#isDecided(transfer))
         const isOverdue = core.nowMs >= Math.max(startMs, peer.headSinceMs) + peer.maxWaitMs
         if (isAwaited && !isOverdue) awaited.set(key, { row, slot })

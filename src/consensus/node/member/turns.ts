@@ -23,8 +23,8 @@ import type { Outages } from './outages.ts'
 import type { PeerFrames } from './peer-frames.ts'
 
 /**
- * A turn that is behind with execution gets up to this many times the usual budget of time and work. It then still ends
- * well before peers suspect this replica.
+ * A turn is one pass of a member's work on the event loop. If execution is behind, a turn gets up to this many times
+ * the usual budget of time and work. It then still ends well before peers suspect this replica.
  */
 const MAX_MERGED_BUDGETS = 8
 
@@ -150,8 +150,8 @@ export class Turns {
   /** Called after input has reached the core. Schedules a turn if there are effects or something is due. */
   react(nowMs: number): void {
     const { core } = this.#member
-    // A calm core has nothing open that needs a timer. Otherwise the input may have opened something, which cannot wait
-    // for the distant alarm of a sleeping member.
+    // While the core is calm (see `Pace`), none of its instances needs a timer. Otherwise the input may have opened an
+    // instance, which cannot wait for the distant alarm of a sleeping member.
     const mayBeOpen = core.calmUntilMs === 0 && this.pace.alarmMs !== null
     if (!core.hasEffects && !mayBeOpen && !core.isCheckDue(nowMs)) return this.#armForBrief(nowMs)
     if (this.#armed) return
@@ -213,7 +213,7 @@ export class Turns {
   }
 
   /**
-   * Serves the waiting stale reads, except in the turn after a long one, which is left to execution. A series of long
+   * Serves the waiting stale reads, except in the turn after a long read, which is left to execution. A series of long
    * reads would otherwise make the member lag.
    */
   #serveStaleReads(): void {
@@ -332,7 +332,7 @@ export class Turns {
     const tookMs = this.#clock.now() - startMs
     this.#longCommands.afterExecution(tookMs)
     checkpointer?.executed(tookMs)
-    // Rest only after own instances. A member that rested after those of others could fall behind too.
+    // Pause for a lagging peer only after this member's own instances, or this member could fall behind the others too.
     if (running > 0 && (proposals.proposer.running < running || executor.unfinished?.row === core.id))
       this.#rest(tookMs)
     return instances

@@ -7,13 +7,13 @@ import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import { NoticeLog } from './notice-log.ts'
 
-/** A peer that may lack something is asked for its status at this interval. */
+/** A peer that may lack a notice (a broadcast outside the log) is asked what it has at this interval. */
 const ASK_MS = 100
 
 /** A notice that a third member has reported, and that is still missing after this time, is requested from it. */
 const RELAY_AFTER_MS = 150
 
-/** A relay that does not help is replaced after this time, and a notice that no peer offers is lost. */
+/** After this time, a member that fails to relay a notice is replaced, and a notice that no peer offers is lost. */
 const GIVE_UP_MS = 1000
 
 /** Notices are retained for at most this long, not counting the time before this process could send. */
@@ -28,13 +28,13 @@ const MIN_WINDOW_BYTES = 64 << 10
 export interface NoticeExchangeOptions {
   readonly clock: Pick<Clock, 'now'>
   readonly shares: Pick<ClusterShares, 'noticeBytes' | 'linkBytes'>
-  /** Called when notices of this member may have been lost, before any later one of it is delivered. */
+  /** Called when notices of this member may have been lost, before any later notice of that member is delivered. */
   readonly lost: LossListener
 }
 
 export interface NoticeHost {
   readonly options: { readonly identity: { readonly id: number; readonly members: Membership } }
-  /** The outgoing frames. Peers are given by row. */
+  /** The outgoing frames. Peers are given by row, their index in the membership. */
   readonly frames: {
     add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void
     send(): void
@@ -90,7 +90,7 @@ class Peer {
  * delivered once and in the order of its origin, the member that has broadcast it, or its loss is reported.
  *
  * Every member retains the notices of all origins until its peers have acknowledged them, and exchanges statuses with
- * any peer that may lack one. That single rule retransmits after a broken link, finds a relay around a cut one, and
+ * any peer that may lack one. That single rule retransmits after a broken link, finds a relay around a cut link, and
  * reveals a gap that no later notice follows. While all members have everything, nothing is sent.
  *
  * A receiver accepts only the next number of an origin. It reports a loss if no peer offers that notice, and if the
@@ -238,7 +238,7 @@ export class NoticeExchange implements TurnPart {
     this.#host?.arm()
   }
 
-  /** Returns the log of another member's process, which replaces that of an earlier one; null if it is outdated. */
+  /** Returns the log of another member's process, and drops that of its earlier process; null if `start` is old. */
   #logOf(origin: number, start: number): NoticeLog | null {
     const { id, members } = (this.#host as NoticeHost).options.identity
     if (origin === id || rowOf(members, origin) < 0) return null
@@ -282,7 +282,7 @@ export class NoticeExchange implements TurnPart {
     peer.request = null
   }
 
-  /** Handles the position of a peer that has more of a log. The peer repeats it for as long as that is so. */
+  /** Handles the status of a peer that has notices which this replica lacks. The peer repeats it until they arrive. */
   #onGap({ id }: Peer, { origin, last, dropped }: NoticePosition, log: NoticeLog, nowMs: number): void {
     log.missing ??= { number: last, sinceMs: nowMs }
     const { sinceMs } = log.missing
