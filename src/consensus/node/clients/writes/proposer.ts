@@ -48,7 +48,7 @@ export interface ProposerParts
     Pick<MemberParts, 'notReady'> {
   readonly options: Pick<PartOptions, 'machine' | 'clock' | 'startNonce' | 'requestTimeoutMs' | 'maxAllowances'> & {
     readonly shares: Pick<ClusterShares, 'linkBytes'>
-    /** How many own unexecuted instances are proposed without pacing. Free and held batches each have this many. */
+    /** How many free batches, and how many held ones (see {@link Proposer}), may be in flight without any pacing. */
     readonly window?: number
   }
   readonly core: BatchQueueParts['core'] &
@@ -69,8 +69,8 @@ interface BatchListener {
 }
 
 /**
- * Proposes or forwards batches, and follows them until they have executed. A batch is free if it waits for no other
- * replica, and otherwise held; each kind has its own queue and limits.
+ * Proposes batches, or forwards them to a member that proposes them, and follows them until they have executed. A batch
+ * is held if it is forwarded or waits for another replica, and otherwise free; each kind has its own queue and limits.
  *
  * While the window of own instances is full, or {@link Admission} allows no more work, new groups accumulate in the
  * next batch (protocol.md §6). A batch that has waited there too long is refused: it is certainly not applied.
@@ -95,7 +95,7 @@ export class Proposer {
     this.#listener = listener
     const { requestTimeoutMs, clock, window = WINDOW } = member.options
     this.#window = window
-    // Free and held batches may each have one in flight, so that neither kind starves the other.
+    // A kind of batch, free or held, with nothing in flight ignores the other kind's bytes, so that it is not starved.
     const gate: Gate = (isIdle) => (isIdle ? 0 : this.#runningBytes) < this.#flightBytes
     this.#admission = new Admission(requestTimeoutMs, gate)
     this.large = new LargeWrites(this.#admission, { window, requestTimeoutMs })
@@ -131,8 +131,8 @@ export class Proposer {
   }
 
   /**
-   * The bytes of batches in flight from which no more are proposed; 0 stops all. This limit keeps the links to a quorum
-   * from filling up, so the batches that a commit needs are not dropped.
+   * No batch is proposed while this many bytes are in flight; 0 stops all proposals. This limit keeps the links to a
+   * quorum from filling up, so the batches that a commit needs are not dropped.
    */
   get #flightBytes(): number {
     const { options, core, backlogLimits } = this.#member
@@ -154,7 +154,7 @@ export class Proposer {
     this.#updateOvertaking()
   }
 
-  /** Ends the groups of a batch that no client awaits, before it leaves. Returns the rest; null if there is none. */
+  /** Ends the groups of a batch that no client awaits. Returns the rest of the batch; null if there is none. */
   #awaited(queued: QueuedBatch): QueuedBatch | null {
     const part = awaitedPart(queued)
     if (part === queued) return queued
@@ -184,8 +184,8 @@ export class Proposer {
   #propose(queued: QueuedBatch, nowMs: number): void {
     const { core, options } = this.#member
     const { batch, route } = queued
-    // Across regions, a proposal to only the nearest quorum (thrifty) is slow if one of those members fails. Only
-    // likely conflicts justify that risk.
+    // Across regions, a proposal to only the nearest quorum (thrifty) is slow if one of those members fails. It is
+    // worth that risk only if conflicts are likely, as they are for a held batch.
     const mayBeThrifty = route !== 'free' || core.peers.floorMs === 0
     queued.proposedMs = nowMs
     queued.idleMs = options.clock.idle?.() ?? nowMs
@@ -205,12 +205,11 @@ export class Proposer {
     return queued
   }
 
-  /** Ends the flight of a batch that did not execute here. */
+  /** Tells admission control that a batch in flight will not execute here. */
   #release({ route, work }: QueuedBatch): void {
     ;(route === 'free' ? this.#admission : this.held.admission).rejected(work)
   }
 
-  /** Whether this process has proposed an own instance, and waits for it. */
   isRunning(slot: number): boolean {
     return this.#running.has(slot)
   }
@@ -243,7 +242,7 @@ export class Proposer {
   /** Called when an own instance has executed, with the results of its groups in order. */
   executed(slot: number, results: Uint8Array, nowMs: number, reports = NO_REPORTS): void {
     const queued = this.#takeRunning(slot)
-    // Only a free batch shows the time of the disks: a held one also waits for its dependencies.
+    // Only a free batch's latency measures the syncs of the disks: a held batch also waits for its dependencies.
     if (queued?.route === 'free') {
       const { clock } = this.#member.options
       const { floorMs } = this.#member.core.peers
@@ -268,16 +267,16 @@ export class Proposer {
     const queued = this.#takeRunning(slot)
     if (queued === undefined) return
     this.#release(queued)
-    // The batches were forwarded here. Only their sender knows whether clients still wait, and it proposes them itself.
+    // These are forwarded batches. Only their sender knows whether clients still wait, and it proposes them itself.
     if (queued.route === 'copies') return
     this.queue.addAgain(queued)
   }
 
   /**
    * Called when instances have executed only on other replicas, so that their results are unknown here: the own
-   * instances in `slots`, and possibly copies of forwarded batches.
+   * instances in `slots`, and possibly those with batches that this replica has forwarded.
    *
-   * @param slots null for all, because the epoch has ended. Otherwise a copy of a forwarded batch may still execute.
+   * @param slots null for all, because the epoch has ended. Otherwise a forwarded batch may still execute later.
    */
   executedElsewhere(slots: Iterable<number> | null): void {
     const own = [...(slots ?? this.#running.keys())].flatMap((slot) => this.#takeRunning(slot) ?? [])
@@ -322,7 +321,7 @@ export class Proposer {
     }
   }
 
-  /** The room for large requests: the limit of bytes in flight, plus half for the queue, less the bytes in flight. */
+  /** The bytes that large requests may add: what may be in flight, half as much for the queue, less what is in use. */
   get room(): WriteRoom {
     const isHeld = !this.held.isEmpty || this.held.running > 0
     const { work, limit, flightMs } = (isHeld ? this.held.admission : this.#admission).load
@@ -348,8 +347,8 @@ export class Proposer {
   }
 
   /**
-   * Whether the queue stands still because no quorum responds. That is no overload: its clients must not retry here,
-   * but wait until the quorum returns, or fail over once it counts as lost.
+   * Whether the queue stands still because no quorum responds. That is no overload, so clients are not told to retry.
+   * They wait until the quorum returns, or fail over once this replica reports it as lost.
    */
   isStalled(nowMs: number): boolean {
     const { peers, quorums } = this.#member.core

@@ -15,10 +15,10 @@ import type { Part, Route } from './splitting.ts'
 
 let batches = 0
 
-/** A batch collects requests for at most this fraction of the queue timeout, because it is refused as a whole. */
+/** A batch collects requests for at most this fraction of the queue timeout, because they all time out together. */
 const BATCH_SPAN = 1 / 8
 
-/** The `order` of an internal command that goes first. It is added to the `order` of batches that overtake others. */
+/** The `order` of an internal command that goes first. Adding it to an `order` puts that batch before normal ones. */
 const FIRST_ORDER = Number.MIN_SAFE_INTEGER
 
 export interface QueuedBatch {
@@ -29,7 +29,7 @@ export interface QueuedBatch {
   /** True for the commands of clients, false for the internal commands of replicas. */
   readonly ofClients: boolean
   readonly route: Route
-  /** Whether it has copies of batches that this replica forwarded to a member that then failed to propose them. */
+  /** Whether it repeats batches that this replica forwarded to a member, which then failed to propose them. */
   readonly hasOwnCopies: boolean
   /** Whether the batch has small groups that go ahead of large waiting ones. A group is the commands of one request. */
   readonly overtakes?: true
@@ -72,7 +72,7 @@ export function queuedBatch(
 export interface BatchQueueParts extends BatchBuilderParts {
   readonly core: Pick<CoreStatus, 'id' | 'slot' | 'unexecutedWriters'>
   readonly expiries: BatchBuilderParts['expiries'] & {
-    /** Returns the commands that remove a group's keys whose TTL has ended, or null. They precede it in its batch. */
+    /** Returns the commands that remove a group's expired keys, or null. They precede the group in its batch. */
     before(group: Uint8Array, isRepeated: boolean): Uint8Array | null
   }
 }
@@ -94,13 +94,13 @@ interface QueueOptions {
 }
 
 /**
- * The groups that wait to be proposed: the batch that is being filled, and the closed ones that are free, which means
- * that they wait for no other replica. The other closed batches are passed to `held`.
+ * The groups that wait to be proposed: the batch that is being filled, and the closed (complete) batches that are free,
+ * which means that they wait for no other replica. The other closed batches are passed to `held`.
  */
 export class BatchQueue {
   /** Whether no batch is waiting, closed or not. Only the queue changes it. */
   isEmpty = true
-  /** Decides which small groups may go ahead of the waiting batches; null while admission control is open. */
+  /** Decides which small groups may go ahead of the waiting batches; null while no limit on load holds batches back. */
   overtaking: Overtaking | null = null
   readonly #member: BatchQueueParts
   readonly #admission: Admission
@@ -137,8 +137,8 @@ export class BatchQueue {
   }
 
   /**
-   * The work that long pipelines may add now. Their input is not parsed yet, so it must fit among the free batches and
-   * also among the held ones.
+   * The work that clients with long pipelines may add now. Their input is not parsed yet, so it may end up in free or
+   * in held batches, and must fit into both queues.
    */
   get pipelineRoom(): number {
     const room = Math.min(this.#admission.pipelineRoom(this.#closedWork), this.#options.held.pipelineRoom)
@@ -153,8 +153,8 @@ export class BatchQueue {
   }
 
   /**
-   * Whether a group is so much smaller than the queued ones that it is admitted despite overload. Large writes then
-   * cannot lock small ones out. Each such group lowers the average, so together they add little to the queue.
+   * Whether a group is so much smaller than the average queued group that it is admitted despite overload, so that
+   * large writes cannot lock small ones out. Each such group lowers the average, so together they add little.
    */
   isNegligible(bytes: number): boolean {
     const groups = this.#closed.reduce((sum, { entries }) => sum + entries.length, this.#entries.length)
@@ -203,7 +203,7 @@ export class BatchQueue {
     this.#insert(queued, isFirst ? 0 : this.#closed.length)
   }
 
-  /** Adds a batch that became a no-op, before all newer ones. */
+  /** Queues a batch again whose instance became a no-op, before all newer batches. */
   addAgain(queued: QueuedBatch): void {
     if (queued.route === 'free') this.#insertByOrder(queued)
     else this.#options.held.add(queued)
@@ -260,7 +260,7 @@ export class BatchQueue {
 
   /**
    * Removes and returns a batch that has been queued for too long; null if there is none. A batch that was proposed
-   * before stays: a copy of its requests may have been applied, so it is proposed again while clients wait.
+   * before stays, and is proposed again while clients wait: its requests may have been applied in another instance.
    */
   takeOverdue(nowMs: number): QueuedBatch | null {
     const { queueTimeoutMs } = this.#admission

@@ -20,7 +20,7 @@ const BATCH_BYTES = 1 << 20
 const BATCH_KEYS = MAX_FOOTPRINT_KEYS >>> 4
 const BATCH_WORK = 8 << 20
 
-/** The work counted for each byte that a write returns, so that a batch is full when no more results would fit. */
+/** The `work` of each byte that a write returns, such that a batch is full when no more results would fit. */
 const RESULT_WORK = BATCH_WORK / MAX_INSTANCE_RESULT_BYTES
 
 export function isFullBatch(bytes: number, keys: number, work: number): boolean {
@@ -83,7 +83,7 @@ export class BatchBuilder {
     return prepareGroup(copy, options.machine, this.#keys, isStamped ? null : expiries.stampTime)
   }
 
-  /** Returns the parts of the name of a session opened here. The last part keeps clients from guessing other names. */
+  /** Returns the parts of the name of a session opened here. `tail` keeps clients from guessing other names. */
   #nextName(): NameParts {
     const { options, epoch, core, incarnations } = this.#member
     const { id: row, slot } = core

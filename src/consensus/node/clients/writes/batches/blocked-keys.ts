@@ -5,7 +5,7 @@ import type { FullBatch } from './batching.ts'
 /** The engine allocates a result slot per key and replica, so each call passes a limited number of keys. */
 const KEYS_PER_CALL = 1024
 
-/** A group, the commands of one request, is never split. So checking all keys of a large one is not worth the time. */
+/** A batch of one request cannot be split, so its keys are not checked if its footprint has more words than this. */
 const LARGE_GROUP_WORDS = 1 + 2 * 128
 
 /**

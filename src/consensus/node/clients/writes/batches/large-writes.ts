@@ -6,12 +6,12 @@ import type { QueuedBatch } from './batch-queue.ts'
 export const OWN_BATCH_BYTES = 4 * LARGE_BATCH_BYTES
 
 /**
- * The batches of large groups that are in flight across regions, and wait for no other replica's writes. On a slow or
- * lossy link they take many seconds, although no replica is busy. They must not fill the window, the limit on work and
- * the queue for small writes.
+ * Tracks the batches of large groups (requests) that are in flight across regions, and wait for no other replica's
+ * writes. On a slow or lossy link they take many seconds, although no replica is busy. So they are limited separately,
+ * and do not use up the limits that small writes need.
  */
 export class LargeWrites {
-  /** The work of the batches in flight. */
+  /** The estimated execution cost of the batches in flight. */
   work = 0
   readonly #admission: Admission
   readonly #limits: { readonly window: number; readonly requestTimeoutMs: number }

@@ -8,7 +8,7 @@ import type { Batch } from '../../../../../core/protocol/messages.ts'
 import type { FullBatch } from './batching.ts'
 import { type Part, splitBatch } from './splitting.ts'
 
-/** A group is negligible if its size, with a fixed cost, is below this fraction of the average. */
+/** A group is negligible if its size plus {@link GROUP_COST_BYTES} is below this fraction of the average size. */
 const NEGLIGIBLE = 1 / 16
 const GROUP_COST_BYTES = 256
 
@@ -43,7 +43,7 @@ export class Overtaking {
     }
   }
 
-  /** Whether a new group of this size may overtake. Each one lowers the average, so together they stay negligible. */
+  /** Whether a new group of this size may overtake. Each admitted group lowers the average, so their total is small. */
   admit(bytes: number): boolean {
     if (this.#batchesLeft <= 0 || !isNegligible(bytes, this.#groups, this.#bytes)) return false
     this.#groups++

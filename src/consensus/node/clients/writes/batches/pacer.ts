@@ -11,19 +11,19 @@ const WIDE_WINDOWS = 4
  */
 export const WINDOW = 16
 
-// Peers check only `OPEN_PER_ROW` open instances of a row at a time. That must cover every instance that a replica
-// leaves open, even across several restarts.
+// Peers consider only the first `OPEN_PER_ROW` uncommitted instances of a row for recovery. That must cover all the
+// instances that a replica leaves uncommitted, even across several restarts.
 if (4 * WIDE_WINDOWS * WINDOW > OPEN_PER_ROW)
   throw new RangeError('the window must be a quarter of OPEN_PER_ROW or less')
 
-/** A window is spread over this many round trips, so that it is not full before its first batch has executed. */
+/** The batches of a window are spread over this many round trips, so that the first executes before it is full. */
 const PACE_MARGIN = 1.15
 
 export interface PacerParts extends Pick<MemberParts, 'arm'> {
   readonly options: Pick<PartOptions, 'clock'>
 }
 
-/** Spreads a large window over a round trip. Otherwise a burst would fill it, and the next batch would wait. */
+/** Spreads the batches of a large window over a round trip. Otherwise a burst would fill it, and stall later ones. */
 export class Pacer {
   readonly #member: PacerParts
   #nextMs = 0
@@ -34,8 +34,8 @@ export class Pacer {
   }
 
   /**
-   * Returns whether one more batch of a kind, free or held, may be proposed now. Each kind has one window to itself,
-   * and across regions they share the others.
+   * Returns whether one more batch of a kind, free or held, may be proposed now. Each kind may have `window` instances
+   * in flight. Across regions, the two kinds share the rest of {@link WIDE_WINDOWS} times `window`.
    *
    * @param count the unexecuted instances of this kind; `otherCount` is those of the other kind
    * @param flightMs the round trip to the nearest majority; 0 on a LAN
@@ -45,10 +45,10 @@ export class Pacer {
   }
 
   /**
-   * Returns whether one more batch may leave now. If it is only too early, schedules a turn.
+   * Returns whether one more batch may be sent now. If it is only too early, wakes the replica when it is time.
    *
-   * @param count the batches in flight
-   * @param flightMs the shortest time from sending to execution; 0 on a LAN, which needs no pacing and gets false
+   * @param count the batches in flight, of which there may be `size`
+   * @param flightMs the shortest time from sending to execution; 0 on a LAN, where the result is always false
    */
   allows(count: number, size: number, flightMs: number, nowMs: number): boolean {
     if (flightMs === 0 || count >= size) return false

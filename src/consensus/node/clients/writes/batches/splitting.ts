@@ -9,10 +9,10 @@ import type { FullBatch, GroupEnd } from './batching.ts'
  *
  * - `free`: it waits for no other replica, as far as this replica knows.
  * - `blocked`: it waits for writes of other replicas, or is likely to. Anything that interferes with it waits too.
- * - `steered`: it is forwarded to the best-placed member, because it has a contended key, or because that member asks
- *   for all writes.
- * - `copies`: it consists of batches that were forwarded, which this replica proposes; no client waits for this
- *   instance.
+ * - `steered`: it is forwarded to another member, which proposes it. Either several replicas write one of its keys, or
+ *   that member asks for all writes.
+ * - `copies`: it consists of forwarded batches that this replica proposes. The replicas that forwarded them respond to
+ *   the clients.
  */
 export type Route = 'free' | 'blocked' | 'steered' | 'copies'
 
@@ -26,7 +26,7 @@ export interface Part {
 
 type KeySet = Pick<KeyCounts, 'interferes'>
 
-/** The keys that decide the route of a group which interferes with them. `steered` has priority. */
+/** A group that interferes with one of these sets of keys takes the route of that name. `steered` has priority. */
 export interface RouteKeys {
   readonly blocked: readonly KeySet[]
   readonly steered: readonly KeySet[]

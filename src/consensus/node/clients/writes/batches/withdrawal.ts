@@ -5,8 +5,8 @@ import type { Entry } from '../groups/entry.ts'
 import type { QueuedBatch } from './batch-queue.ts'
 
 /**
- * The final response to a group, the commands of one request, that was left out of its batch. If a retry has meanwhile
- * begun to wait for the group, this response makes the client send the request again.
+ * The final response to a group, the commands of one request, that was left out of its batch because its client had
+ * given up. If the client has retried the request in the meantime, this response makes it send the request again.
  */
 export const WITHDRAWN = {
   outcome: 'refused',

@@ -12,18 +12,17 @@ const EXPIRY_INTERVAL_MS = 100
 
 interface ContendedKey {
   untilMs: number
-  /** How many writes of the key in the executing instance are this site's own, and so do not postpone `untilMs`. */
+  /** How many of the executing writes of the key came from this replica's clients, and so do not postpone `untilMs`. */
   ownWrites: number
 }
 
 /**
- * The contended keys, as the lower 32 bits of their hashes. Writes of such keys are forwarded to one member, which
- * prevents conflicts. So a key is contended from its first conflict until no other site, which is a replica with its
- * clients, has written it for {@link CONTENDED_MS}.
+ * The contended keys, as the lower 32 bits of their hashes. Their writes are forwarded to one member, which proposes
+ * them all and so prevents conflicts. A key is therefore contended from its first conflict until no client of another
+ * replica has written it for {@link CONTENDED_MS}.
  *
- * A conflict is a new batch that finds an unexecuted write of the key by another site, or an own instance to which
- * peers have added such a write as a dependency. This site's forwarded writes execute in another row, but do not count.
- * If this site has had to propose a forwarded batch itself, the batch may still conflict with its late copy.
+ * A key has a conflict if a write of it by this replica's clients depends on a concurrent write by the clients of
+ * another replica. The caller detects conflicts, and reports them with {@link add}.
  */
 export class Contention {
   readonly #keys = new Map<number, ContendedKey>()
@@ -38,7 +37,6 @@ export class Contention {
     return hasAny(this.#keys, footprint, written) || hasAny(this.#keys, footprint, read)
   }
 
-  /** Called when a write of the key has had a conflict. */
   add(key: number, nowMs: number): void {
     if (this.#keys.has(key) || this.size >= MAX_CONTENDED_KEYS) return
     this.#keys.set(key, { untilMs: nowMs + CONTENDED_MS, ownWrites: 0 })

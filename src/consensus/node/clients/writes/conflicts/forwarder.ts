@@ -14,10 +14,7 @@ import { joinBatches } from '../batches/splitting.ts'
 import { awaitedPart } from '../batches/withdrawal.ts'
 import type { Steering } from './steering.ts'
 
-/**
- * The member to which a batch is forwarded, its target, must have it executed within this time plus
- * {@link TIMEOUT_ROUND_TRIPS} times the longest round trip.
- */
+/** A forwarded batch must execute within this time plus {@link TIMEOUT_ROUND_TRIPS} times the longest round trip. */
 const TIMEOUT_MS = 500
 const TIMEOUT_ROUND_TRIPS = 4
 
@@ -32,25 +29,25 @@ export interface ForwarderParts {
 }
 
 interface ForwarderOptions {
-  /** Called before {@link executed}, if the first copy of a batch had only some of its groups (client requests). */
+  /** Called before {@link executed} if the executed copy (see {@link Forwarder}) lacked some groups (requests). */
   readonly leftOut: (whole: QueuedBatch, part: QueuedBatch) => void
-  /** Called when the first copy of a batch has executed. */
+  /** Called when a forwarded batch has executed, with the groups of the copy that took effect. */
   readonly executed: (queued: QueuedBatch, results: Uint8Array, reports: GroupReports) => void
 }
 
 interface Forwarded {
   readonly queued: QueuedBatch
   step: ChainStep
-  /** The header of each copy. */
+  /** The prefix of each copy of the batch, which encodes `step`. */
   header: Batch
   /** The contents of the copies so far, from the whole batch on. Each has fewer groups than the one before. */
   readonly parts: QueuedBatch[]
 }
 
 /**
- * Sends batches to another member, the target, which proposes them. The batches are the numbered steps of a chain, so
- * they execute in order and at most once, however many copies are proposed. If the target fails or loses a batch, this
- * replica proposes its own copies. It builds the results when it executes the first copy, in whichever row.
+ * Sends batches to another member, the target, which proposes them. If the target fails or loses a batch, this replica
+ * proposes the batch too. Each proposal of a batch is called a copy. The batches are numbered as the steps of a chain,
+ * so they take effect in order and at most once. This replica builds the results from the first copy that it executes.
  */
 export class Forwarder implements ForwardListener {
   /** The keys of the batches in flight. */
@@ -62,11 +59,11 @@ export class Forwarder implements ForwardListener {
   readonly #results: ResultWriter
   /** The batches that have not executed here, in order. */
   readonly #inFlight: Forwarded[] = []
-  /** The row to which they were sent; null once this replica is responsible for them. */
+  /** The row of the member to which the batches in flight were sent; null once this replica must propose them. */
   #target: number | null = null
   /** The last step that was sent; null before the first step of a chain. */
   #last: ChainStep | null = null
-  /** An unused chain expires like a session. This is the replicated session clock when it was last known to be open. */
+  /** Idle chains expire by the replicated session clock. This is its value when the chain was last known to be open. */
   #openTicks = 0
 
   constructor(member: ForwarderParts, options: ForwarderOptions) {
@@ -157,11 +154,11 @@ export class Forwarder implements ForwardListener {
   }
 
   hasWaiter(group: number): boolean {
-    // Copies may have left out different groups, and only the results show which copy has executed. So any copy counts.
+    // Copies may have left out different groups, and which copy is executing is not known yet. So all are checked.
     return (this.#inFlight[0] as Forwarded).parts.some(({ entries }) => entries[group]?.hasWaiter)
   }
 
-  /** No copy of a batch in flight has taken effect or ever will, so the batches may join a new chain. */
+  /** Moves the batches in flight to a new chain. That is safe because no copy in the closed chain can take effect. */
   #restartChain(): void {
     this.#last = null
     let oldest: ChainStep | undefined
@@ -182,7 +179,7 @@ export class Forwarder implements ForwardListener {
   }
 }
 
-/** Returns the contents of the copy that gave these results: one per group. */
+/** Returns the element of `parts` that gave these results. It is recognized by its number of groups. */
 function partWith(results: Uint8Array, parts: readonly QueuedBatch[]): QueuedBatch {
   let groups = 0
   for (let at = 0; at < results.length; at = groupEnd(results, at)) groups++

@@ -3,7 +3,7 @@ import type { PeersView, PeerView } from '../../../../../core/protocol/handle.ts
 /** A member's {@link ForwardingCost} changes only by more than this fraction, so jitter does not reorder members. */
 const HYSTERESIS = 0.05
 
-/** The latency that counts for a peer without a stable link. It cannot forward, so its writes conflict with all. */
+/** The latency that a peer without a stable link adds to the cost. It cannot forward, so its writes conflict. */
 const UNLINKED_MS = 1000
 
 /** A longer silence counts as a link failure. The failure detector would miss it, because it adapts to silences. */
@@ -20,16 +20,16 @@ const MAX_BACKOFF_MS = 32_000
 const FAILURE_MEMORY_MS = 60_000
 
 /**
- * The delay of a member is sampled in periods. It rises once it was higher in all of the last {@link RISING_PERIODS},
- * and falls once it was lower in all of the last {@link FALLING_PERIODS}.
+ * A member's {@link Delay} is sampled in periods of this length. It rises once the samples were higher in all of the
+ * last {@link RISING_PERIODS}, and falls once they were lower in all of the last {@link FALLING_PERIODS}.
  */
 const PERIOD_MS = 300
 const RISING_PERIODS = 3
 const FALLING_PERIODS = 12
 
 /**
- * Any busy member has delays up to this. If they counted, the load of the forwarded writes would by itself make another
- * member the best.
+ * Delays up to this are ignored, because any busy member has them. Otherwise the load of the forwarded writes would by
+ * itself raise the cost of the member that receives them, and move them to another member.
  */
 const ORDINARY_DELAY_MS = 100
 
@@ -71,8 +71,8 @@ class LinkHistory {
   }
 
   /**
-   * Samples the link, and returns whether it is up and its backoff has ended. Both ends must count a failure, or the
-   * member that has caused it would have the lowest cost.
+   * Samples the link, and returns whether it has been up for long enough since its last failure. Both ends must count a
+   * failure, or the member that has caused it would have the lowest cost.
    *
    * @param hasFailedHere whether this member has just been unavailable to its peers
    */
@@ -84,7 +84,7 @@ class LinkHistory {
       this.#upMs = null
     }
     if (!isUp) return false
-    // A peer that has restarted has no cost at first, and has forgotten the failures.
+    // A peer that has restarted announces a cost of 0 at first. It has forgotten the failures, so this end does too.
     if (forwardingCost === 0) this.#failures = 0
     this.#upMs ??= nowMs
     const backoffMs = this.#failures < 2 ? 0 : Math.min(FIRST_BACKOFF_MS * 2 ** (this.#failures - 2), MAX_BACKOFF_MS)

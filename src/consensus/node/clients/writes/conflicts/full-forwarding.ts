@@ -8,21 +8,20 @@ const DURATION_MS = 30_000
 const PERIODS = 2
 const PERIOD_MS = 1000
 
-/** A period does not count if it ends within this time after a fault, which has caused conflicts of its own. */
+/** A period does not count if it ends within this time after this member was unsteady (see `update`). */
 const AFTERMATH_MS = 2500
 
 /** A period with fewer commands is too small a sample. */
 const MIN_COMMANDS = 32
 
 /**
- * Decides at the target, the member to which contended writes are forwarded, when the others forward all their writes.
- * That pays if commands wait longer for their dependencies, in sum, than their detours through the target would take.
+ * Decides at the target, the member to which writes of conflicting keys are forwarded, when the others forward all
+ * their writes. That pays if commands wait longer for their dependencies, in sum, than forwarding would delay them.
  *
  * The target decides for all. A member that decided for itself would keep its own writes fast, while their conflicts
  * delay the others.
  */
 export class FullForwarding {
-  /** When full forwarding ends, in ms. */
   untilMs = 0
   /** Whether the current period has had a conflict. If not, waits have another cause, such as packet loss. */
   hasConflict = false
@@ -32,13 +31,13 @@ export class FullForwarding {
   #gainfulPeriods = 0
   #steadyFromMs = 0
 
-  /** Counts executed commands, each of which would have been faster by `gainMs`; negative if it would be slower. */
+  /** Counts executed commands. Full forwarding would have saved each of them `gainMs`, which may be negative. */
   count(commands: number, gainMs: number): void {
     this.#commands += commands
     this.#gainMs += commands * gainMs
   }
 
-  /** @param isSteady whether this member is the target, and sees no fault */
+  /** @param isSteady whether this member is the target and sees no fault, which would cause conflicts of its own */
   update(isSteady: boolean, nowMs: number): void {
     if (!isSteady) this.#steadyFromMs = nowMs + AFTERMATH_MS
     if (nowMs < this.#periodEndMs) return

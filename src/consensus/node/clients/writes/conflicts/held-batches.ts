@@ -16,8 +16,8 @@ import type { Steering } from './steering.ts'
 const MAX_HELD_BYTES = 16 << 20
 
 /**
- * The limit on forwarded batches in flight, as a multiple of `window`. It is high because they use no slots here, and
- * the member that proposes them merges them.
+ * The limit on the batches that this replica has forwarded and not yet executed, as a multiple of `window`. It is high
+ * because they use no slots here, and the member that proposes them merges them.
  */
 const FORWARDED_WINDOWS = 16
 
@@ -32,10 +32,10 @@ interface HeldBatchesOptions {
   readonly gate: Gate
   /** Returns the limit on the bytes of batches in flight. It also bounds the forwarded batches that wait here. */
   readonly flightBytes: () => number
-  /** The number of unexecuted instances that may be proposed from here without pacing. */
+  /** How many held batches may be unexecuted before further ones are spread over a round trip. */
   readonly window: number
   readonly forwarder: Forwarder
-  /** The own instances that have not executed, free or held. */
+  /** The batches of all unexecuted instances that this replica has proposed, by slot. */
   readonly running: ReadonlyMap<number, QueuedBatch>
   /** Ends the groups (requests) of a batch that no client awaits. Returns the rest; null if there is none. */
   readonly awaited: (queued: QueuedBatch) => QueuedBatch | null
@@ -55,7 +55,7 @@ interface HeldBatchesOptions {
 export class HeldBatches {
   /** Whether no batch is waiting or forwarded. Only this class changes it. */
   isEmpty = true
-  /** The number of own unexecuted instances that were proposed from here. */
+  /** The number of held batches that this replica has proposed, and that have not executed. */
   running = 0
   /** The size of the waiting batches of clients. */
   bytes = 0
@@ -67,12 +67,15 @@ export class HeldBatches {
   readonly #group = new GroupReader()
   readonly #waiting: QueuedBatch[] = []
   #work = 0
-  /** The keys of the waiting batches. Most batches leave at once, so keys are counted only when they are needed. */
+  /**
+   * The keys of the waiting batches that are proposed here (`blocked`) or forwarded (`steered`). Most batches leave at
+   * once, so their keys are added only on demand. Until then, a batch is in `#uncounted`.
+   */
   readonly #keys = { blocked: new KeyCounts(), steered: new KeyCounts() }
   readonly #uncounted = new Set<QueuedBatch>()
   /** The batches that did not fit into the queue. */
   readonly #refused: QueuedBatch[] = []
-  /** The forwarded batches that this replica has yet to propose. */
+  /** The forwarded batches that this replica has yet to propose: those of peers, and its own if the target failed. */
   readonly #copies: QueuedBatch[] = []
   #copiesBytes = 0
 
@@ -84,12 +87,12 @@ export class HeldBatches {
     this.#forwarding = new Pacer(member)
   }
 
-  /** The work that long pipelines may add to the waiting batches now. */
+  /** The estimated execution cost that clients with long pipelines may add to the waiting batches now. */
   get pipelineRoom(): number {
     return this.admission.pipelineRoom(this.#work)
   }
 
-  /** Whether a new batch may be held although it interferes with nothing in flight. */
+  /** Whether keys are contended or all writes go to the target, so that even a batch without conflicts may be held. */
   get isSteering(): boolean {
     const { steering } = this.#member
     const { clock } = this.#member.options
@@ -111,8 +114,8 @@ export class HeldBatches {
     if (peers.floorMs > 0 && blocked.size > 0) steering.examine(batch.footprint, forwarder.keys, nowMs)
     this.#countKeys()
     const local = [new KeyCounts(blocked), this.#keys.blocked]
-    // A group is forwarded if it interferes with earlier forwarded ones. The writes of a session all interfere, so they
-    // all take the same way.
+    // A group is forwarded if it interferes with earlier forwarded groups. The writes of a session all interfere, so
+    // while one of them is forwarded, the next is too.
     const forwarded = [this.#keys.steered, forwarder.keys]
     const isFull = steering.isFullForwarding(nowMs)
     if (steering.target(nowMs) === null || (contention.size === 0 && !isFull)) {
@@ -123,7 +126,7 @@ export class HeldBatches {
     return splitBatch(fullBatch, { blocked: local, steered: steersAll ? [ALL_KEYS] : [contention, ...forwarded] })
   }
 
-  /** Adds a new batch of clients, or one that became a no-op. A new batch is refused if it would wait too long. */
+  /** Queues a batch that is new, or whose instance became a no-op. A new batch is refused if it would wait too long. */
   add(queued: QueuedBatch): void {
     const nowMs = this.#member.options.clock.now()
     this.isEmpty = false
@@ -160,9 +163,9 @@ export class HeldBatches {
   }
 
   /**
-   * Proposes and forwards what may leave.
+   * Proposes and forwards the waiting batches, as far as the limits allow.
    *
-   * @param freeOrder the `order` of the first waiting free batch: a later batch may interfere with it
+   * @param freeOrder the `order` of the first waiting free batch. Later batches stay, as they may interfere with it.
    */
   turn(nowMs: number, freeOrder: number): void {
     const { forwarder, running } = this.#options
@@ -256,7 +259,7 @@ export class HeldBatches {
 
   /**
    * Removes and returns a batch that must be refused, because it did not fit or has waited too long; null if there is
-   * none. A batch that was forwarded is never refused: a copy of it may execute.
+   * none. A batch that was proposed or forwarded before is never refused, because its commands may still execute.
    */
   takeOverdue(nowMs: number): QueuedBatch | null {
     if (this.#refused.length > 0) return this.#refused.shift() as QueuedBatch

@@ -12,8 +12,8 @@ import { ForwardingCost, type Health, isHeard } from './forwarding-cost.ts'
 import { FullForwarding } from './full-forwarding.ts'
 
 /**
- * A new ranking of the members by forwarding cost takes effect after this time plus the longest round trip. A
- * failure changes the costs of all members, which are comparable only once each has noticed it and sent a heartbeat.
+ * A new ranking of the members by forwarding cost takes effect after this time plus the longest round trip. A failure
+ * changes the costs of all members, and the costs are comparable only once every member has announced its new cost.
  */
 const SETTLE_MS = 500
 
@@ -34,9 +34,10 @@ interface SteeringParts extends Pick<MemberParts, 'notReady'> {
 }
 
 /**
- * Decides which keys are contended across regions, and to which member their writes are forwarded. Each member
- * announces its cost, the total latency if all forwarded to it, and the member with the lowest one is the target. There
- * is no election: replicas that disagree only lose speed. A site is a member with its clients.
+ * Decides which keys are contended, which means written concurrently from several regions, and to which member their
+ * writes are forwarded. That member, the target, proposes them. Each member announces its cost, the total latency if
+ * all members forwarded to it, and the member with the lowest cost is the target. There is no election: replicas that
+ * disagree only lose speed. A site is a member with its clients.
  */
 export class Steering implements TurnPart {
   readonly contention = new Contention()
@@ -44,14 +45,13 @@ export class Steering implements TurnPart {
   readonly #member: SteeringParts
   readonly #row: number
   readonly #ownCost: ForwardingCost
-  /** The cost that was last announced. */
   #cost = 0
-  /** The rows of the members that accept forwarded batches, best first, and when their costs last confirmed that. */
+  /** The rows of the members that accept forwarded batches, cheapest first, and when that order was last seen. */
   #ranking: readonly number[] = []
   #rankedMs = 0
   #avoided = { row: -1, untilMs: 0 }
   readonly #full = new FullForwarding()
-  /** When execution last had nothing to do. From its commit until that time, an instance waited for dependencies. */
+  /** When the executor last had nothing to do. An instance that was committed by then was waiting for dependencies. */
   #idleMs = 0
   #commands = 0
 
@@ -120,7 +120,7 @@ export class Steering implements TurnPart {
     return Math.max(0, Math.ceil(this.#full.untilMs - nowMs))
   }
 
-  /** Whether the target asks for all writes. That may be this member. */
+  /** Whether the target, which may be this member, asks the others to forward all their writes. */
   isFullForwarding(nowMs: number): boolean {
     const target = this.target(nowMs)
     if (target !== null) return this.peers.of(target).fullForwardingMs > 0
@@ -128,9 +128,9 @@ export class Steering implements TurnPart {
   }
 
   /**
-   * Finds the conflicts of a new batch: the unexecuted writes of its keys by other sites.
+   * Marks the keys of a new batch as contended if they have unexecuted writes by other sites.
    *
-   * @param forwarded the keys of this site's forwarded batches, which also appear in another row
+   * @param forwarded the keys of this site's forwarded batches, whose writes are in another row but are no conflicts
    */
   examine(footprint: Footprint, forwarded: KeyCounts, nowMs: number): void {
     const { executed } = this.#member.core
@@ -140,15 +140,16 @@ export class Steering implements TurnPart {
   }
 
   /**
-   * Called across regions when an instance has executed, after the clients of this replica have their results.
+   * Called when an instance has executed, except on a LAN. {@link Contention.executedOwn} must be called first, so that
+   * this site's writes are not taken for those of others.
    *
    * @param commands the number of commands that have executed so far, including those of this instance
    */
   executed({ row, batch, deps, initDeps, committedMs }: InstanceView, commands: number, nowMs: number): void {
     if (batch === null) return
     const { peers, contention } = this
-    // The detour that forwarding here would cost the proposer is at most this member's round trip to a majority: a site
-    // that is farther away than that also has a longer round trip to its own majority.
+    // Forwarding here would cost the proposer two round trips: from it to this member, and from this member to a
+    // majority. It would save its own round trip to a majority, which is estimated as the longer of those two.
     const detourMs = Math.min(peers.of(row).distanceMs, peers.floorMs)
     const waitedMs = Math.max(0, this.#idleMs - committedMs)
     this.#full.count(commands - this.#commands, waitedMs - detourMs)
@@ -158,7 +159,7 @@ export class Steering implements TurnPart {
     for (const { key } of this.#foreignWriters(batch.footprint, initDeps)) this.#addConflict(key, nowMs)
   }
 
-  /** Yields the last instances of the other rows, outside the prefix `known`, that write a key which a batch writes. */
+  /** Yields, for each key that `footprint` writes, its last writer in each other row, unless `known` covers it. */
   *#foreignWriters(footprint: Footprint, known: Vector): Generator<{ key: number; row: number; slot: number }> {
     const { engine } = this.#member.options
     const [start, end] = allKeysOf(footprint).written

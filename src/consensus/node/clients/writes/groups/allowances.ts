@@ -14,14 +14,14 @@ export interface AllowancesParts extends Pick<MemberParts, 'arm'> {
   readonly grants: GrowthGrants
 }
 
-/** The bytes of growth of the state that a group (request) first asks for. Usual commands and job scripts need less. */
+/** The bytes that a group (request) first asks to add to the state. Usual commands and job scripts need less. */
 function usualGrowth(bytes: number, commands: number): number {
   return (16 << 10) + 4 * bytes + 512 * commands
 }
 
 /**
- * Chooses the allowance of each attempt to execute a group: the work, memory, reply size and growth of the state that
- * it may use. If one runs out, the group halts. An allowance is valid only until the next one is chosen.
+ * Chooses the allowance of each attempt to execute a group: the execution time (work), memory, reply size and growth of
+ * the state that it may use. If one of them runs out, the group halts. The returned object is reused by the next call.
  */
 export class AttemptAllowances {
   readonly workShares = new WorkShares()
@@ -33,8 +33,8 @@ export class AttemptAllowances {
   }
 
   /**
-   * Returns the allowance for the next attempt of an entry, which has this size. Returns null if the attempt must wait
-   * for room, which a first attempt never does.
+   * Returns the allowance for the next attempt of an entry, whose group has this size. Returns null if the attempt must
+   * wait for memory, which a first attempt never does.
    */
   of(entry: Entry, group: PreparedGroup, bytes: number, check: ExpiryCheck | null = null): GroupAllowance | null {
     const { count, writeCommands } = group
@@ -58,8 +58,8 @@ export class AttemptAllowances {
     allowance.memory = memory
     allowance.reply = reply - resultBytes
     allowance.isReplyFinal = resultBytes === 0
-    // Only writes of the store can be limited like this: they halt and are resent if their reply needs more. A read, or
-    // a command of another state machine, would lose its result.
+    // Only the writes of the built-in store halt and are resent if their reply exceeds a reduced limit. A read, or a
+    // command of another state machine, would lose its result.
     if (writeCommands === count && requester.acceptsLargeReplies && entry.room === null) this.#limitReply()
     allowance.growth = entry.grant?.bytes ?? 0
     allowance.room = entry.grant?.room ?? Number.POSITIVE_INFINITY
@@ -70,10 +70,8 @@ export class AttemptAllowances {
   }
 
   /**
-   * Allows only a small reply while the memory budget has no room for a large one.
-   *
-   * The allowance is part of the batch, so all replicas halt the group at the same command. Its resend waits for a
-   * reservation.
+   * Allows only a small reply while the memory budget has no room for a large one. The allowance is part of the batch,
+   * so all replicas halt the group at the same command. The rest is resent once memory for the reply is reserved.
    */
   #limitReply(): void {
     const { hasReplyRoom, smallBytes } = this.#member.options.memoryBudget

@@ -10,15 +10,15 @@ import type { Entry } from './entry.ts'
 /** Every write reads this pseudo-key, and one that interferes with everything writes it. */
 const ALL = 2 ** 33
 
-/** With more keys than this, all keys count as written. The map then has about 10 MiB. */
+/** If `#newestMs` exceeds this many keys, about 10 MiB, it is replaced by one write of {@link ALL}. */
 const MAX_KEYS = 1 << 18
 
 type NewerWritesOptions = Pick<PartOptions, 'clock' | 'requestTimeoutMs'> & { readonly machine: StateMachine }
 
 /**
- * Knows when the newest write of each key arrived, so that a write which has waited overwrites nothing that its client
- * has written after giving up on it. It records only while writes wait. A key is the lower 32 bits of its hash, so a
- * collision can only refuse a write.
+ * Records when the newest write of each key arrived. A client may give up on a delayed write and write the key again,
+ * and the delayed write must then be refused. Recording is on only while writes are delayed. A key is the lower 32 bits
+ * of its hash, so a collision can only cause a needless refusal.
  */
 export class NewerWrites implements WriteListener {
   isRecording = false
@@ -26,7 +26,7 @@ export class NewerWrites implements WriteListener {
   readonly #keys = Object.assign(new FootprintBuilder(), { onlyData: true })
   readonly #group = new GroupReader()
   #neededMs = 0
-  /** When the newest write arrived that has made each access (see {@link accessesOf}), in ms. */
+  /** For each access to a key (see {@link accessesOf}), when the newest write with that access arrived, in ms. */
   readonly #newestMs = new Map<number, number>()
   /** The writes of this replica's clients in the batch that is executing, each with the index of its request. */
   readonly #own: [Footprint, number][] = []
@@ -41,7 +41,7 @@ export class NewerWrites implements WriteListener {
     this.#neededMs = nowMs
   }
 
-  /** Forgets the arrival times one request timeout after the last write has waited, which may be resent until then. */
+  /** Stops recording one request timeout after the last {@link record}. Until then, a delayed write may be resent. */
   poll(nowMs: number): void {
     if (nowMs - this.#neededMs < this.#options.requestTimeoutMs) return
     this.isRecording = false
@@ -49,7 +49,7 @@ export class NewerWrites implements WriteListener {
     this.#newestMs.clear()
   }
 
-  /** The footprint of the commands that may change data, in the valid group at the start of `bytes`. */
+  /** The footprint of the commands that may change data, in the valid group (request) at the start of `bytes`. */
   footprintOf(bytes: Uint8Array): Footprint {
     const group = this.#group
     for (group.reopen(bytes, 0); group.next();) this.#add(bytes, group.commandStart, group.commandEnd)
@@ -63,12 +63,12 @@ export class NewerWrites implements WriteListener {
       addFootprint(this.#options.machine, bytes, start, end, keys)
       if (keys.writes - writes > keys.unchanging - unchanging) return
     } catch {
-      // No client can send this command, so it is the machine's own bookkeeping.
+      // A command without a valid footprint comes from no client: it is bookkeeping of the state machine.
     }
     keys.rewind(mark)
   }
 
-  /** The writes that other replicas have accepted count as arriving now. */
+  /** Called for each executed write. `ownGroup` is null if another replica accepted it; it counts as arriving now. */
   wrote(bytes: Uint8Array, start: number, end: number, ownGroup: number | null): void {
     this.#add(bytes, start, end)
     if (ownGroup === null) this.#note(this.#keys.take(), null)
@@ -92,7 +92,8 @@ export class NewerWrites implements WriteListener {
   /** Whether a write has executed that interferes with this footprint, and arrived after this time, in ms. */
   hasAny(footprint: Footprint, afterMs: number): boolean {
     const isNewer = (access: number) => (this.#newestMs.get(access) ?? afterMs) > afterMs
-    // A script may write any key of a namespace that it declares. Other writes of such a key read the namespace.
+    // Reads count too: a script that may write any key of a namespace has the namespace as a written key, and other
+    // writes in that namespace have it as a read key.
     return accessesOf(footprint).some((access) => isNewer(-access) || (access > 0 && isNewer(access)))
   }
 }

@@ -3,13 +3,16 @@ import { GroupReader } from '../../../../execution/group-reader.ts'
 import { encodeGroup } from '../../../../execution/groups.ts'
 import { MergedResults, type Status } from '../../../../execution/results.ts'
 
-/** If an attempt halts because it may not grow the state enough, the next asks for this multiple of the known need. */
+/** If the commands were not allowed to add enough bytes to the state, the next attempt asks for this multiple. */
 const GROWTH_FACTOR = 4
 
 /** The size of the length field before each command. */
 const LENGTH_BYTES = 4
 
-/** The commands of a group (one request) that have not executed yet, and the results of those that have. */
+/**
+ * The commands of a group (one request) that have not executed yet, and the results of those that have. An attempt to
+ * execute a group halts when it reaches a limit on resources, and the next attempt continues from there.
+ */
 export class Remainder {
   /** The size of the whole group in bytes, and of its header with the session id. */
   readonly bytes: number
@@ -19,13 +22,13 @@ export class Remainder {
   neededGrowth = 0
   /** Whether the last attempt had too little room for a reply. */
   lacksReplyRoom = false
-  /** Whether the next command takes a job from a queue, and needs the reserve for that above the memory limit. */
+  /** Whether the next command takes a job from a queue, and needs the memory that is reserved for such commands. */
   isMove = false
   readonly #sessionId: Uint8Array
   readonly #first: number
   readonly #acknowledged: number
   readonly #commands: Uint8Array[] = []
-  /** The net growth of the last attempt, if it was positive. */
+  /** By how many bytes the last attempt has grown the state; 0 if it has not. */
   #lastGrowth = 0
 
   /** @param group a validated group with its timestamps, which must not be modified afterwards */
@@ -69,10 +72,10 @@ export class Remainder {
   }
 
   /**
-   * Returns a group of the next `count` commands. They keep their timestamps, as if they had been delayed, so they need
-   * the same resources again.
+   * Returns a group of the next `count` commands. They keep their timestamps, so that they behave as in the last
+   * attempt and need the same resources.
    *
-   * @param acknowledged the highest number that the client has acknowledged in another group of the session
+   * @param acknowledged the highest request number that the client has acknowledged in another group of the session
    */
   next(count = this.count, acknowledged = 0): Uint8Array {
     const commands = this.#commands.slice(this.results.count, this.results.count + count)
@@ -82,7 +85,7 @@ export class Remainder {
     return encodeGroup(commands, { session: this.#sessionId, first, acknowledged: upTo })
   }
 
-  /** The growth of the state to ask for in the next attempt, in addition to the usual amount. */
+  /** The bytes that the next attempt asks to add to the state, beyond what a first attempt asks for. */
   get extraGrowth(): number {
     return GROWTH_FACTOR * (this.#lastGrowth + this.neededGrowth)
   }

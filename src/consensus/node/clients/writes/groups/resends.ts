@@ -14,7 +14,7 @@ import type { WorkShares } from './work-shares.ts'
 
 const TIMED_OUT = { outcome: 'refused', code: ErrorCode.busy, message: 'timed out waiting to be resent' } as const
 
-/** A group (request) that needs much work waits this many request timeouts for its share, as behind long commands. */
+/** A group (request) may wait for this many request timeouts until it is allowed the execution time that it needs. */
 const SHARE_TIMEOUTS = 10
 
 export interface ResendsParts {
@@ -34,15 +34,14 @@ interface ResendsOptions {
 
 /**
  * Resends what is left of a group that has halted, because its allowance of resources ran out, and the groups behind it
- * in the ordered stream of its client. It merges the results of all attempts. A group that waits here is parked.
- * Replicated state keeps the order, so this class only avoids attempts that cannot run.
+ * in the ordered stream of its client. It merges the results of all attempts. A group that waits here is parked. The
+ * replicas enforce a stream's order when they execute it; this class only avoids attempts that would be out of order.
  *
  * A group of which some commands have executed is never refused. If it cannot go on, its clients get the results so
  * far, and the status `deferred` for the rest.
  *
  * Each attempt that makes progress restarts the request timeout. If an attempt in flight times out, the outcome of the
- * whole group is unknown, and nothing more is resent. Each attempt is an instance of its own, in traces and for
- * `restore --skip`.
+ * whole group is unknown, and nothing more is resent.
  */
 export class Resends {
   /** The number of halts, by reason. */
@@ -52,9 +51,9 @@ export class Resends {
   readonly #member: ResendsParts
   readonly #options: ResendsOptions
   readonly #streams = new Map<string, OpenStream>()
-  /** The streams that may have parked groups. Those that wait for their share of work take turns in this order. */
+  /** The streams that may have parked groups. Those that wait for execution time (work) take turns in this order. */
   readonly #stalled = new Set<OpenStream>()
-  /** The writes that have halted for lack of work before anything executed, roughly in order of arrival. */
+  /** The writes that ran out of work before any of their commands executed, roughly in order of arrival. */
   readonly #unserved = new Set<Entry>()
 
   constructor(member: ResendsParts, options: ResendsOptions) {
@@ -162,7 +161,7 @@ export class Resends {
     const { requestTimeoutMs } = this.#member.options
     for (const entry of this.parked) {
       const stream = entry.stream as OpenStream
-      // The memory budget ends its own waits, by disconnecting the clients that cause them.
+      // A wait for reply memory does not time out: the memory budget ends it by disconnecting the clients that hold it.
       if (entry.room?.isWaiting === true) stream.deadlineMs = nowMs + requestTimeoutMs
       entry.deadlineMs = Math.max(entry.deadlineMs, stream.deadlineMs)
       const next = stream.entries[stream.sent] ?? entry
@@ -197,7 +196,7 @@ export class Resends {
     const entry = stream.entries[stream.sent] as Entry
     // Once the clients are gone, or have been told that the outcome is unknown, nothing obliges the replica to go on.
     const { signal, account } = entry.requester
-    // A client that has ended its input after a long wait may have written elsewhere since.
+    // A client that has closed its side of the connection after a long wait may have written at another replica since.
     if (account?.hasEnded === true && (account.hasEndedLate || stream.isOverdue)) account.hasLeft = true
     const isGone = signal?.aborted || (account?.isClosed && entry.remainder?.lacksReplyRoom)
     if (entry.isAbandoned || isGone === true) this.giveUp(entry, TIMED_OUT)
@@ -222,8 +221,8 @@ export class Resends {
       return true
     }
     const paid = Math.max(remainder.countWithin(stream.credit.bytes), stream.sent === 0 ? 1 : 0)
-    // A command that takes a job from a queue may get memory from the reserve for workers. It goes alone, so that the
-    // commands behind it cannot spend that.
+    // A command that takes a job from a queue may use memory that is reserved for such commands. It is sent alone, so
+    // that the commands behind it cannot spend that memory.
     const count = remainder.isMove ? Math.min(paid, 1) : paid
     if (count === 0 || entry.room?.isWaiting === true) return false
     const group = remainder.next(count, entry.requester.stream === 'session' ? stream.acknowledged : 0)
@@ -236,8 +235,8 @@ export class Resends {
   }
 
   /**
-   * Whether a group may now get the work that it needs. An expensive write also waits for much older ones that have
-   * halted: if it went first, they would be refused for overwriting a newer write.
+   * Whether a group may now get the work that it needs. A write that needs the maximum also waits for much older writes
+   * that have halted: if it went first, they would be refused for overwriting a newer write.
    */
   #hasTurn(entry: Entry): boolean {
     if (!this.#options.workShares.admits(entry)) return false
@@ -246,7 +245,7 @@ export class Resends {
     return entry.arrivedMs <= (oldest.arrivedMs as number) + GIVE_UP_MS
   }
 
-  /** Whether the command before the next one of a group has run, is abandoned, or is in the group before it. */
+  /** Whether the predecessor of a group's next command has run, is abandoned, or is in the previous group. */
   #hasPredecessor({ name, entries, acknowledged }: OpenStream, at: number): boolean {
     const { first, completed } = entries[at] as Entry
     const previous = first + completed - 1
@@ -255,14 +254,14 @@ export class Resends {
   }
 
   /**
-   * Whether the client must take the results so far first, because the next result may not fit beside them. Not every
-   * read can halt to ask for room, so every attempt gets at least half of the largest response.
+   * Whether the group must end with its results so far, because the next result may not fit into the same response.
+   * Some reads fail instead of halting if they lack room, so no attempt gets less than half of the limit on replies.
    */
   #isResponseFull({ remainder, requester }: Entry, halt: Halt | undefined): boolean {
     const { bytes } = (remainder as Remainder).results
     const needed = halt?.reason === 'reply' ? halt.needed : 0
     const { smallBytes, hasReplyRoom } = this.#member.options.memoryBudget
-    // Large results must not wait here, where no client can be made to release them.
+    // While memory is short, large results go to the client at once. Parked here, their memory could not be freed.
     if (bytes > smallBytes && !hasReplyRoom) return true
     return bytes > 0 && bytes + Math.max(needed, bytes) >= this.#member.options.maxAllowances.of(requester).reply
   }
@@ -297,7 +296,7 @@ export class Resends {
     if ((entry.remainder as Remainder).lacksReplyRoom) {
       for (const other of stream.entries) if (other.isParked && other.first > entry.first) other.releaseRoom()
     }
-    // A stream that has had its expensive attempt goes behind the others.
+    // A stream that has just had an attempt with the maximum work goes behind the others.
     if (at === 0 && entry.isExpensive) this.#stalled.delete(stream)
     this.#stalled.add(stream)
   }

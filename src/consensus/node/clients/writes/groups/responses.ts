@@ -29,7 +29,7 @@ export class Responses {
     return this.#executed.slice(this.#next).map((executed) => (executed as Executed).entry)
   }
 
-  /** Ends an entry with its results, which must stay valid. */
+  /** Ends an entry with its results. They are not copied, so the caller must not reuse their buffer. */
   done(entry: Entry, results: Uint8Array): void {
     if (entry.key !== null) this.joinable.delete(entry.key)
     entry.deadlineMs = Number.POSITIVE_INFINITY

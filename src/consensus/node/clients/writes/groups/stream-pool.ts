@@ -9,7 +9,7 @@ import { type GroupResponse, type Respond, type Stream, whenSettled } from '../.
  */
 const SESSION_SHARE = 1 / 4
 
-/** Beyond this many resting streams, the oldest one is lent again. */
+/** Once this many streams rest (see {@link StreamPool}), the oldest is lent again before its rest has ended. */
 export const MAX_RESTING = 256
 
 /**
@@ -63,7 +63,7 @@ class PooledStream implements Stream {
   readonly #newChain: () => number
   readonly #release: (stream: Stream, chain: number) => void
   #chain: number
-  /** The last number that was assigned, and the last that was abandoned. */
+  /** The last command number that was assigned, and the last one that later groups need not wait for. */
   #last = 0
   #abandoned = 0
   #unsettled = 0
@@ -82,12 +82,12 @@ class PooledStream implements Stream {
     this.#last += count
     this.#unsettled++
     const onResponse = (response: GroupResponse) => {
-      // If a group without a predecessor is deferred (not run), its chain was closed. The only other cause is that the
-      // replica has given up its clients, and then a new chain does no harm.
+      // A group that waits for no earlier one is deferred (not run) only if its chain was closed, or if the replica has
+      // stopped serving its clients. In the second case, a new chain does no harm.
       if (response.outcome === 'done' && place.number === place.after + 1) {
         this.#hasExpired = onlyStatus(response.results) === Status.deferred
       }
-      // If nothing follows a refused group yet, the next one takes its numbers, and need not be deferred.
+      // If a refused group is the last, the next group reuses its numbers. A gap would keep that group from running.
       if (response.outcome === 'refused' && this.#last === place.number + count - 1) this.#last -= count
       whenSettled(response, () => {
         if (--this.#unsettled === 0 && this.#isClosing) this.close()

@@ -5,39 +5,41 @@ import type { PreparedGroup } from '../../../../execution/prepare-group.ts'
 import { LIGHT_WORK, UNIT_NS } from '../../../../flow/work.ts'
 import type { Entry, OpenStream } from './entry.ts'
 
-/**
- * A trial is an attempt to execute a group, the commands of one request, with less than the maximum work. The group
- * halts if that work runs out. First trials share one pool of spare work, and retrials, which are larger second trials,
- * another. These are the sizes of the pools, as fractions of the work limit.
- */
+/** The sizes of the two pools of work (see {@link WorkShares}), as multiples of the work limit. */
 const SPARE_PART = 3 / 2
 const RETRIALS_PART = 1 / 2
 
-/** A trial takes this part of the spare work that is left. Under a steady load, all trials then get about the same. */
+/** A first trial takes this part of what is left in its pool. Under a steady load, the shares become about equal. */
 const TAKEN_PART = 1 / 4
 
 /** A trial allows this multiple of the work that is predicted. */
 const MARGIN = 2
 
-/** An average hides one costly write among cheap ones, so the recent peak counts too, up to this part of the limit. */
+/**
+ * The prediction is an average, which hides a rare costly write. So a trial also allows for the client's costliest
+ * recent request, up to this part of the work limit.
+ */
 const MAX_PEAK_PART = 1 / 64
 
 /** A retrial is this many times as large as the trial that was too small. */
 const RETRIAL_FACTOR = 8
 
 /**
- * Bounds the work that the groups in flight can do beyond what the scheduler has predicted. No replica knows the cost
- * of a write in advance, and once it is in the log, all replicas execute it before whatever arrives later.
+ * Bounds the work (execution time, in ns) that the groups in flight can do beyond what was predicted for their clients.
+ * A group is the commands of one request. No replica knows the cost of a write in advance, and once it is in the log,
+ * all replicas execute it before whatever arrives later. So a group starts with a trial: an attempt that may get less
+ * than the work limit, and halts if its work runs out.
  *
- * - A trial gets its predicted work, and a part of the spare work. It never waits, and a lone one gets the maximum.
- * - A group that halts in a small trial gets a larger one. These retrials wait for room in their own pool.
- * - A group that halts in a full trial, or would need half of that pool, is expensive. It gets the maximum, and only
- *   one such group is in flight at a time.
+ * - A first trial never waits. It gets its predicted work plus a part of the pool of spare work, or the whole work
+ *   limit if that pool is unused.
+ * - A group that halts in a trial gets a larger one, a retrial. Retrials wait for room in a second pool.
+ * - A group is expensive if it halts in a trial that had the whole work limit, or would need over half of the second
+ *   pool. Its next attempt is no trial, and only one such group is in flight at a time.
  *
- * The three kinds do not wait for each other, so expensive groups keep no modest one out. All amounts are in ns.
+ * The three kinds do not wait for each other, so expensive groups do not delay the attempts of cheaper ones.
  */
 export class WorkShares {
-  /** What the attempts in flight have reserved. Only this class changes it. */
+  /** What the attempts in flight have reserved of each pool. Only this class changes it. */
   spareWork = 0
   retrialWork = 0
   #expensive: Entry | null = null
@@ -54,7 +56,7 @@ export class WorkShares {
   reserve(entry: Entry, { count, writeCommands }: PreparedGroup, bytes: number, maxWork: number): number {
     const { requester, stream, isExpensive, neededWork } = entry
     if (isExpensive) this.#expensive = entry
-    // Only the connections of the scheduler have a prediction. An embedding application bounds its own calls.
+    // Without an `account` there is no prediction. An application that embeds the replica bounds its own calls.
     if (isExpensive || writeCommands === 0 || requester.account === undefined) return maxWork
     this.#baseWork = Math.min(maxWork, MAX_BASE_WORK)
     const { extraWork, peakWork } = requester.account.flow
@@ -79,8 +81,8 @@ export class WorkShares {
   }
 
   /**
-   * A stream, the ordered groups of one client, holds one part of the spare work for all of them. Otherwise a shared
-   * connection across regions would get only small trials, and each halt would cost all its callers a round trip.
+   * Releases the spare work of the previous group in a stream, the ordered groups of one client. Otherwise a connection
+   * with many groups in flight would drain the pool, and its trials would often halt, at a round trip each.
    */
   #takeOver(stream: OpenStream, entry: Entry): void {
     const { spareHolder } = stream
