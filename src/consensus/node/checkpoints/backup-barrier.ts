@@ -26,7 +26,7 @@ export interface BackupBarrierParts extends Pick<MemberParts, 'executor'> {
  * same set, and no command in the set was sent after the response to a command outside it. The checkpoint therefore
  * starts there, before the next component.
  *
- * Backups that are requested meanwhile share the next barrier. Checkpoints for restarts and for peers need none.
+ * Backups requested while a barrier is in flight share the next one. Checkpoints for restarts and peers need none.
  */
 export class BackupBarrier {
   readonly #member: BackupBarrierParts
@@ -50,7 +50,7 @@ export class BackupBarrier {
     return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }))
   }
 
-  /** Called when a checkpoint may start. */
+  /** Proposes a barrier if a backup waits for one. Call it only while a checkpoint may start. */
   turn(): void {
     const { executor, proposals } = this.#member
     // A checkpoint whose barrier has executed must start before the next barrier is proposed.
@@ -82,7 +82,6 @@ export class CheckpointRequests {
   #waiting: Waiter[] = []
   #begun: Waiter[] = []
 
-  /** Whether a checkpoint should begin. */
   get any(): boolean {
     return this.#waiting.length > 0
   }

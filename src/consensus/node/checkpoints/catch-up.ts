@@ -50,7 +50,7 @@ type Reader = Required<Pick<TurnPart, 'abandon'>>
  * peer's checkpoint when the peers have truncated instances that this replica lacks. During a fetch the replica keeps
  * voting but does not execute, so the checkpoint still covers the local state when it is complete.
  *
- * The local state is released before the checkpoint is loaded. That changes nothing on disk, so a restart recovers it.
+ * The local state is released from memory before the checkpoint is loaded. It stays on disk, so a restart recovers it.
  */
 export class CatchUp implements TurnPart {
   readonly #member: CatchUpParts
@@ -58,7 +58,7 @@ export class CatchUp implements TurnPart {
   readonly #checkpointer: Checkpointer
   readonly #sender: CheckpointSender
   readonly #fetcher: CheckpointFetcher
-  /** Chunks that peers requested are still unsent, so each turn of the event loop must call {@link background}. */
+  /** Whether chunks that peers requested are still unsent, so that each turn must call {@link background}. */
   hasWork = false
   #stopped = false
   #overtaken = false
@@ -103,7 +103,7 @@ export class CatchUp implements TurnPart {
         const lacking = core.lackingFrom(row)
         return lacking === null ? null : { lacking, executed: coarse(this.#executed, MAX_RUNS) }
       },
-      // A useful checkpoint contains everything executed here plus a missing instance, so none is installed twice.
+      // A useful checkpoint has all that executed here plus a missing instance, so no checkpoint is installed twice.
       isUseful: (header) => {
         const there = executedBy(header)
         const lacking = core.peersWithCheckpoint.flatMap((row) => core.lackingFrom(row) ?? [])
@@ -147,7 +147,7 @@ export class CatchUp implements TurnPart {
   #onRequest(row: number, ask: CheckpointAsk): void {
     const { core } = this.#member
     const { identity, listener } = this.#member.options
-    // This replica's state differs from the majority's. A peer that installed it would count as agreeing with it.
+    // This replica's state differs from the majority's. A peer that installed it would add a vote for that state.
     if (core.isOutvoted) return
     listener.asked((identity.members.members[row] as MemberInfo).id, ask)
     this.#sender.receive(row, ask, plus(ask.executed, ask.lacking), this.#member.options.clock.now())
@@ -159,7 +159,7 @@ export class CatchUp implements TurnPart {
     this.#fetcher.down(row)
   }
 
-  /** Runs after the frames of a turn are sent, so checkpoint chunks leave with the next turn. */
+  /** Queues checkpoint chunks at the end of a turn of the event loop. They are sent in the next turn. */
   background(): void {
     this.#sender.background()
     this.hasWork = this.#sender.busy
@@ -283,8 +283,8 @@ export class CatchUp implements TurnPart {
 
   /**
    * Takes a local checkpoint of the installed state, retrying until it succeeds, and excludes the older journal from
-   * replays. Until both are durable, a restart may return this replica to its previous state. So until then the new
-   * state is not announced to peers, and the peer's checkpoint is kept.
+   * replays. Until both steps are durable, a restart may return this replica to its previous state. So until then the
+   * new state is not announced to peers, and the peer's checkpoint is kept.
    */
   async #settle(installed: CheckpointReceiver): Promise<void> {
     const { core } = this.#member

@@ -47,7 +47,7 @@ export interface FetcherOptions {
   readonly send: (row: number, message: CheckpointMessage) => void
   /** The rows (indexes in the membership) of the peers that are up and may have a checkpoint. */
   readonly senders: () => readonly number[]
-  /** What the checkpoint of the peer in the row must contain; null if it need not be asked. */
+  /** What a checkpoint from the peer in this row must contain; null if that peer need not be asked. */
   readonly needed: (row: number) => Needed | null
   readonly isUseful: (header: CheckpointHeader) => boolean
   /** Whether the disk has space for `bytes`, beyond the free space that a replica needs to keep running. */
@@ -164,7 +164,7 @@ export class CheckpointFetcher {
     return this.#receiver !== null && this.#unwritten.has(this.#receiver.received + 1)
   }
 
-  /** The link to the peer has closed. The next peer is asked, unless the link reopens in time. */
+  /** The link to the peer has closed. Another peer is asked, after {@link RECONNECT_MS} if this one was sending. */
   down(row: number): void {
     if (row !== this.#row) return
     this.#switchPeer(this.#hasBegunWith(row) && this.#next > 1 ? RECONNECT_MS : 0)

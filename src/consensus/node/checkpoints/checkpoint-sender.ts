@@ -23,7 +23,7 @@ export interface SenderOptions {
   readonly unsentBytes: (row: number) => number
   /** Schedules a turn of the event loop, because there is more to send. */
   readonly arm: () => void
-  /** The peer in `row` needs a newer checkpoint, one that contains `needed`. Returns its write progress in percent. */
+  /** The peer in `row` needs a newer checkpoint, one that contains `needed`. Returns how much is written, in %. */
   readonly wanted: (row: number, needed: Executed) => number
 }
 

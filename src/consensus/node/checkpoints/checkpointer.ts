@@ -28,7 +28,7 @@ import { CHECKPOINT_LIMITS, headerOf, type Piece, slicesOf } from './write-check
 const MIN_EXECUTION_MS = 10_000
 const BYTES_PER_EXECUTION_MS = 8 << 10
 
-/** With incremental snapshots, a checkpoint is also due after one instance per this many bytes of the last one. */
+/** With incremental snapshots, a checkpoint is also due after `#lastBytes / BYTES_PER_INSTANCE` instances. */
 const BYTES_PER_INSTANCE = 1 << 10
 
 /**
@@ -40,7 +40,7 @@ const LARGE_VALUES = { growth: 3, bytesPerCommand: 32 << 10, bytesPerMs: 128 << 
 
 const RETRY_MS = 10_000
 
-/** The interval between warnings about a checkpoint that does not fit on the disk. It starts as soon as it fits. */
+/** The interval between warnings that a checkpoint does not fit on the disk. It does not delay the checkpoint. */
 const NO_SPACE_REPORT_MS = 60_000
 
 interface CheckpointerParts extends JournalShareParts, BackupBarrierParts {
@@ -94,9 +94,8 @@ export class Checkpointer implements TurnPart {
   readonly #backupBarrier: BackupBarrier
   readonly #trimmer: JournalTrimmer
   #writing: CheckpointInProgress | null = null
-  /** The counters at the last checkpoint. */
   #point: Point = { bytes: 0, instances: 0, commands: 0, executionMs: 0 }
-  /** The fraction of the thresholds at which the next checkpoint is due. */
+  /** A random factor on the thresholds for the next checkpoint, so that members take theirs at different times. */
   #dueShare: number
   /** The time spent on execution since the start, including the replay of the journal. */
   #executionMs = 0
@@ -114,7 +113,7 @@ export class Checkpointer implements TurnPart {
    */
   #restedMs = 0
   #noSpaceReportMs = 0
-  /** A checkpoint may be due or is in progress, so turns must call this part. */
+  /** A checkpoint may be due or is in progress, so each turn of the event loop must call this object. */
   hasWork = true
   #isRepairing = false
   /** A checkpoint is due, and all records have been flushed to the journal in this turn, so that it can start. */
@@ -136,7 +135,7 @@ export class Checkpointer implements TurnPart {
     this.#backupBarrier = new BackupBarrier(member, () => this.take())
   }
 
-  /** Restores everything from the last checkpoint, if there is one; returns its number in the journal, or 0. */
+  /** Restores everything from the last checkpoint, if there is one; returns the last journal entry it covers, or 0. */
   async restore(): Promise<number> {
     const { options, core, executor, incarnations } = this.#member
     const { number, bytes, withoutState } = await restoreCheckpoint({
@@ -155,7 +154,7 @@ export class Checkpointer implements TurnPart {
     return number
   }
 
-  /** The size of the last checkpoint with state. The next one will not be much smaller. */
+  /** The size of the last checkpoint that includes the machine's state, as an estimate for the next checkpoint. */
   #bytesWithState(): number {
     try {
       for (const number of [...this.#store.complete].reverse()) {
@@ -165,7 +164,7 @@ export class Checkpointer implements TurnPart {
         if (header.withoutState !== true) return bytes
       }
     } catch (error) {
-      // A running replica replaces a checkpoint that was deleted, also across a change of epoch.
+      // After a change of epoch, the state is still in memory, so a deleted checkpoint is no error: it is rewritten.
       if (this.#member.options.sessions === null || (error as EpaxosError).code !== ErrorCode.corrupt) throw error
     }
     return this.#journal.bytes
@@ -174,12 +173,12 @@ export class Checkpointer implements TurnPart {
   /** @param bytes the size of the replayed journal after the last checkpoint */
   replayed(bytes: number): void {
     this.#point = { bytes: this.#member.journal.bytes - bytes, instances: 0, commands: 0, executionMs: 0 }
-    // If a peer's checkpoint was installed, a crash may have lost the `cutJournal` that follows, so it is repeated. The
-    // cut is durable before the record of this start, and so before any link opens.
+    // If a peer's checkpoint was installed, the process may have crashed before `cutJournal`, so each start repeats
+    // that call. The journal makes it durable before the record of this start, which precedes any link to a peer.
     if (this.#member.options.sessions === null) void this.cutJournal()
   }
 
-  /** Called with the time that each slice of execution took. It is measured, because a machine may report no work. */
+  /** Called with the time that each slice of execution took, by the clock: a machine need not estimate its own work. */
   executed(ms: number): void {
     this.#executionMs += ms
     this.#writing?.pacing.executed(ms)
@@ -207,7 +206,7 @@ export class Checkpointer implements TurnPart {
     return this.#want(this.#backupBarrier)
   }
 
-  /** Like {@link take}, but at full speed, because a start would fail without this checkpoint. */
+  /** Like {@link take}, but unthrottled. It replaces a lost file, without which the replica could not restart. */
   async repair(): Promise<void> {
     this.#isRepairing = true
     try {
@@ -285,22 +284,24 @@ export class Checkpointer implements TurnPart {
     return this.#wanted.any || this.#writing !== null
   }
 
-  /** Called in each turn before the effects of the core are taken. Decides whether a checkpoint starts at its end. */
+  /** Decides whether a checkpoint starts at the end of this turn. It must run before the turn writes to the journal. */
   turn(nowMs: number): void {
     if (this.#mayBegin) this.#backupBarrier.turn()
     this.#flushed = this.#isDue(nowMs)
     this.hasWork = this.#flushed || this.busy || this.#backupBarrier.waits
-    // Flushing aligns the snapshot with the journal, so a replay never repeats what the snapshot holds.
+    // The core holds back records that are not urgent. They must enter the journal before the snapshot is taken, or a
+    // restart would replay them on top of a snapshot that already includes them.
     if (this.#flushed) this.#member.core.flushLazyRecords()
     else this.#member.executor.atPoint = false
   }
 
   turned(nowMs: number): void {
     const isPoint = this.#flushed && this.#member.executor.betweenComponents
-    // Execution stops after the current component. With a queue of long commands, no turn would end there.
+    // Stop execution after the current component. Otherwise, under a series of long commands, no turn might end between
+    // two components, where the checkpoint has to start.
     if (this.#flushed) this.#member.executor.atPoint = true
     this.#flushed = false
-    // The epoch has ended here. Its state belongs in the first checkpoint of the next epoch, which records that end.
+    // A closed executor means that the epoch has ended. Its final state belongs in the next epoch's first checkpoint.
     if (!isPoint || this.#member.executor.closed) return
     this.#begin(nowMs)
     this.#member.executor.atPoint = false
@@ -371,8 +372,8 @@ export class Checkpointer implements TurnPart {
     if (this.#member.options.machine.isReleased) return false
     if (this.#member.core.isOutvoted) return false
     // After a peer's checkpoint is installed, the next local checkpoint needs a higher journal number than the last, or
-    // {@link cutJournal} could not tell the two apart. The number rises at the latest with the trial write by which the
-    // replica becomes ready.
+    // {@link cutJournal} could not tell the two apart. The wait ends at the latest when the replica commits a write to
+    // check its readiness.
     if (this.#member.core.durably.isBlocked && this.#journal.last === this.#number) return false
     return !this.#ended && this.#writing === null && this.#abandoning === null && !this.#backupBarrier.inFlight
   }
@@ -380,7 +381,7 @@ export class Checkpointer implements TurnPart {
   #isDue(nowMs: number): boolean {
     const { logger } = this.#member.options
     if (!this.#mayBegin || (!this.#wanted.any && !this.#isGrown(nowMs))) return false
-    // For a requested checkpoint, a tighter size estimate is good enough.
+    // The size is estimated as that of the last checkpoint plus a margin, which may be smaller for a requested one.
     const moreBytes = this.#wanted.any ? Math.min(this.#grownBytes, this.#limits.minBytes) : this.#limits.minBytes
     // The estimate shrinks with the state, so that deleting data is a way out of a lack of space.
     const keptShare = this.#liveBytes < this.#lastLiveBytes ? this.#liveBytes / this.#lastLiveBytes : 1
@@ -504,7 +505,7 @@ export class Checkpointer implements TurnPart {
   }
 
   #finish(writing: CheckpointInProgress): void {
-    // Journal numbers must never be reused, so the values that the snapshot covers must be durable first.
+    // The journal entries that the snapshot covers must be durable first, or a restart could reuse their numbers.
     this.#member.core.afterDurable(writing.number, () => {
       if (this.#writing !== writing) return
       writing.writer.finish().then(

@@ -4,10 +4,10 @@ import type { RequiredFile, RequiredFiles } from '../../storage/required-files.t
 import { type Logger, warn } from '../base/logger.ts'
 import type { Checkpointer } from './checkpointer.ts'
 
-/** How often a replica that is in no cluster checks its files. A member does so with each check of its disk space. */
+/** How often a learner, which is in no cluster yet, checks its files. A member does so when it checks for space. */
 const LEARNER_CHECK_MS = 1000
 
-/** The replica stops after this many failed checkpoints. A deletion restarts the count, since it may be the cause. */
+/** The replica stops after this many failed checkpoints. A new deletion, which may be the cause, restarts the count. */
 const MAX_FAILURES = 3
 
 /**
@@ -38,9 +38,9 @@ export interface FileWatchOptions {
 }
 
 /**
- * Repairs the data directory if a file that the next start needs is deleted or replaced. Further writes must not be
- * reported as durable, so the replica is not ready meanwhile, and stops if the repair fails. A replica that has started
- * on an empty mount point also stops when its disk is mounted over it; the next start finds its data there.
+ * Repairs the data directory if a file that the next start needs is deleted or replaced. Until then, no write may be
+ * reported as durable, so the replica is not ready, and it stops if the repair fails. It also stops if it has started
+ * on an empty mount point and its disk is then mounted there; the next start finds its data there.
  */
 export class FileWatch {
   readonly #options: FileWatchOptions
@@ -60,8 +60,8 @@ export class FileWatch {
   }
 
   /**
-   * Starts the checks for the time in which the replica is in no cluster. A member that is bootstrapping may return to
-   * that state, so the timer runs until {@link stop}.
+   * Starts the timer that checks the files while the replica is a learner. A member that is still bootstrapping its
+   * cluster may become a learner again, so the timer runs until {@link stop}.
    */
   start(): void {
     const { clock, node } = this.#options
@@ -116,7 +116,7 @@ export class FileWatch {
 
   async #check(): Promise<void> {
     const { files, node, clock } = this.#options
-    // The result would be outdated if a checkpoint ended during the lookups.
+    // Decide this first: a checkpoint that ends during `files.missing()` makes the list of missing files outdated.
     const mayCheckpoint = this.#checkpointing === null && clock.now() >= this.#retryMs
     const missing = await files.missing()
     if (this.#isStopped) return

@@ -2,7 +2,7 @@
  * The state of the machine before its first command. A journal that no checkpoint precedes is replayed on top of it:
  * a machine that keeps its state in a file would otherwise apply every command again.
  *
- * It is kept in a separate store, because an ordinary checkpoint would mark the directory as that of a past member.
+ * It is kept in a separate store, because a directory with an ordinary checkpoint counts as having been in a cluster.
  */
 
 import { EpaxosError, ErrorCode } from '../../../core/base/errors.ts'
@@ -18,7 +18,7 @@ import { inSlices } from './slices.ts'
 /** Opens the store of the initial state. The caller closes it. */
 export type OpenInitialState = () => Promise<CheckpointStore>
 
-/** A general-purpose store, which is a machine with `keyspace`, lives in memory and always starts empty. */
+/** A machine with `keyspace` lives in memory and always starts empty, so its initial state need not be stored. */
 function hasInitialState({ keyspace }: StateMachine): boolean {
   return keyspace === undefined
 }

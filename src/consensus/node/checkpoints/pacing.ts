@@ -18,7 +18,7 @@ const RETAINED_PER_WRITTEN = 1 / 8
 /** From this {@link CheckpointPacing.pressure} on, the checkpoint is written at full speed. */
 const UNTHROTTLED_FROM = 1 / 8
 
-/** After a long command, one slice is written for each `TURN_MS` that it blocked the event loop, up to this many. */
+/** After a long command, the next slice is larger: one normal slice per `TURN_MS` of the command, up to this many. */
 const MAX_MERGED_SLICES = 64
 
 /** A timer cannot be cancelled, and keeps the process alive after the replica is closed. Long pauses chain timers. */
@@ -41,12 +41,12 @@ interface PacingOptions extends Pick<PartOptions, 'clock'> {
 export class CheckpointPacing {
   /** The limits of the next slice. */
   readonly slice = { sliceBytes: 0, sliceMs: 0 }
-  /** The last slice is still being written, or no slices remain. */
+  /** Whether no slice may start: the previous one is being written, the throttle pauses, or no slices remain. */
   waits = false
   readonly #options: PacingOptions
   /**
-   * The memory that the machine's snapshot took at its start. It is left out of {@link pressure}, because delaying
-   * commands would not reduce it.
+   * The memory that the machine's snapshot took at its start. It is left out of {@link pressure}, because high pressure
+   * delays commands, and that would not free this memory.
    */
   readonly #initialBytes: number
   #isAwaited: boolean
@@ -83,7 +83,7 @@ export class CheckpointPacing {
     if (this.#isAwaited) return
     this.#allow()
     this.#isAwaited = true
-    // A large slice may have caused a pause of minutes.
+    // Recompute the current pause at the higher rate: after a large slice, it may be minutes long.
     if (this.#resume !== null) this.resumeAfterThrottle()
   }
 

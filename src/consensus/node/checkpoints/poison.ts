@@ -67,7 +67,7 @@ export class PoisonDetector implements ExecutionObserver {
   }
 
   beforeCommand(batch: Uint8Array, start: number, end: number, position: number): void {
-    // A write for every command would slow down every replay, so a first attempt records only the instance.
+    // Writing the file for every command would slow down every replay, so a first attempt records only the instance.
     if (this.#isAttempting && this.#commands === 0) return
     this.#isAttempting = true
     const { epoch, machine } = this.#options
@@ -93,7 +93,7 @@ export class PoisonDetector implements ExecutionObserver {
   /**
    * Stops observing. The unfinished instances stay in the attempts file, including one whose command has just thrown.
    *
-   * @param failure what has ended the execution, if anything. `outdated` is the fault of the program, not of a command
+   * @param failure what has ended the execution, if anything. `outdated` blames the binary, not a command
    */
   stop(failure?: unknown): void {
     if (failure instanceof EpaxosError && failure.code === ErrorCode.outdated) this.afterSlice(false)

@@ -57,8 +57,8 @@ export function assertSkippable(skip: ReadonlySet<string>, state: BeforeReplay):
 }
 
 /**
- * Returns what executes in place of a skipped batch: commands that mark its timers (scheduled calls) as failed, or they
- * would fire again. Null if the batch fires no timer.
+ * Returns what executes in place of a skipped batch: commands that mark the timers (scheduled calls) which the batch
+ * fires as failed, so that they do not fire again. Null if the batch fires no timer.
  */
 export function inPlaceOf({ footprint, commands }: Batch, { keyspace }: StateMachine): Batch | null {
   const marks: Uint8Array[] = []

@@ -5,7 +5,7 @@ import type { StateMachine } from '../../execution/machine.ts'
 /** The work of one turn of the event loop, in bytes processed. The key-value store takes about 10 ms for it. */
 export const WORK_PER_TURN = 8 << 20
 
-/** The time limit per turn, regardless of work units, so that waiting peers do not suspect this replica. */
+/** The time limit per turn, however little work is reported, so that peers do not suspect this replica of failure. */
 export const TURN_MS = 20
 
 interface BudgetOptions {
@@ -14,13 +14,13 @@ interface BudgetOptions {
   readonly workPerTurn?: number | undefined
 }
 
-/** The budget per turn for one kind of work. Only a general-purpose store is trusted to report all of its work. */
+/** The budget per turn for one kind of work. Only a machine with `keyspace` is trusted to report all of its work. */
 export function turnBudget(options: BudgetOptions, listener?: LongCommandListener): Budget {
   const { clock, machine, workPerTurn: work = WORK_PER_TURN } = options
   return new Budget({ work, ms: TURN_MS, now: () => clock.now(), listener, mayBlock: machine.keyspace === undefined })
 }
 
-/** The time spent per turn, in ms. */
+/** The time that {@link inSlices} spends per turn, in ms. */
 const SLICE_MS = 5
 
 /**

@@ -103,7 +103,8 @@ const MAX_CHUNK_BYTES = 64 << 10
 /**
  * Reads the state from the data directory of a stopped replica: the last checkpoint, plus every committed instance in
  * the journal that can be executed. Without `skip`, the result is a state that the cluster once had. It lacks whatever
- * this replica did not know to be committed. The directory is not modified, except for its lock and its attempts file.
+ * this replica did not know to be committed. The directory is not modified, except for its lock and the file that lists
+ * failed executions.
  *
  * @param machine an empty state machine of the kind that the cluster runs
  * @param skip the instances to leave out, as `row.slot`
@@ -163,7 +164,7 @@ async function readState(
   const state = new OfflineReplica({ members, row, engine, machine, readBatch: batchReader(journal, members), skip })
   const { core, executor } = state
   const bytes = Buffer.from(incarnation, 'hex')
-  // Keep the previous checkpoint too: this directory may be the only copy left.
+  // `settle` would delete older checkpoints. It is disabled, because this directory may be the only copy left.
   const kept = { complete: store.complete, read: (number: number) => store.read(number), settle: () => {} }
   const restored = origin === undefined ? {} : { origin }
   const identity = {
@@ -186,7 +187,7 @@ async function readState(
   const onMismatch = () => warn(SILENT, MISMATCH)
   const { number } = await restoreCheckpoint({ ...parts, store: kept, journal, identity, openInitialState, onMismatch })
   assertSkippable(skip, { directory: directory.path, members, core, journal, after: number })
-  // No replica gets past the first poison command, so only this replay, which may skip it, can find a second.
+  // A poison command crashes or hangs every replica. Only this replay can skip it, and so find a second one after it.
   const poison = new PoisonDetector({
     directory: directory.path,
     epoch: members.epoch,

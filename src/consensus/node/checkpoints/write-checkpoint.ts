@@ -38,7 +38,6 @@ export interface Contents {
   readonly state: readonly { readonly name: string; readonly chunks: Iterable<Uint8Array> }[] | null
 }
 
-/** Some bytes of a section. */
 export type Piece = readonly [section: string, bytes: Uint8Array]
 
 function* piecesOf({ clusterVersion, start, members, core, state }: Contents): Generator<Piece> {
@@ -93,7 +92,7 @@ export interface WriteOptions extends Contents {
   readonly id: number
   /** The checkpoint holds the effects of the journal's values up to this number, which must be durable. */
   readonly journal: number
-  /** Called after everything else is written. Resolves with the data that was unknown at the start. */
+  /** Called after everything else is written. Resolves with the fields that were unknown when the writing began. */
   readonly seal?: () => Promise<FinalFields>
   readonly clock: Clock
   /** Throws if the checkpoint is no longer needed. */
@@ -162,14 +161,15 @@ export async function writeFirstCheckpoint({ execution, ...options }: FirstCheck
 /** When a checkpoint is taken, and how much of it is written in a turn. */
 export interface CheckpointLimits {
   /**
-   * A checkpoint is due when the journal has grown by this much, or by the size of the last one if that is larger.
-   * Large values may take a multiple of that size.
+   * A checkpoint is due when the journal has grown by this much, or by the last checkpoint's size if that is larger. A
+   * journal of large values, which replay quickly, may grow by a multiple of that size.
    */
   readonly minBytes: number
   /**
    * The time of a replay depends more on instances than on bytes. So after this many executed instances, a checkpoint
-   * is also due once the journal has grown by half the size of the last one, if that is at most {@link minBytes}. For
-   * an `incremental` machine, one instance per KiB of the last checkpoint is enough too.
+   * is also due once the journal has grown by half the last checkpoint's size, if that size is at most
+   * {@link minBytes}. For an `incremental` machine, it is also due once the instances outnumber the KiB of the last
+   * checkpoint.
    */
   readonly minInstances: number
   /** Each checkpoint is early by a random fraction up to this, so that members take theirs at different times. */
@@ -178,19 +178,19 @@ export interface CheckpointLimits {
   readonly sliceBytes: number
   readonly sliceMs: number
   /**
-   * The write rate of a checkpoint that is not being waited for, in addition to twice the growth of the journal. It is
-   * throttled because checkpoint writes delay journal writes on a shared disk.
+   * The write rate of a checkpoint that is not being waited for. It may also write two bytes for each byte that the
+   * journal grows by. It is throttled because checkpoint writes delay journal writes on a shared disk.
    */
   readonly bytesPerMs: number
   /**
    * Execution waits while a checkpoint retains more overwritten and deleted data than this, plus an eighth of what it
-   * has written. So commands continue slowly even if what they replace is written last. From an eighth of that sum on,
-   * the checkpoint is not throttled.
+   * has written. That limit grows, so commands continue slowly even if the checkpoint frees nothing until its end. Once
+   * it retains an eighth of the limit, the checkpoint is not throttled.
    */
   readonly retainedBytes: number
   /**
    * Once the journal exceeds this multiple of the checkpoint threshold, in bytes or in execution time, lagging peers
-   * get a checkpoint instead of its batches, if a checkpoint helps them. That is cheaper for them.
+   * are offered a checkpoint, which is then cheaper for them than executing the journal's batches.
    */
   readonly longFactor: number
 }

@@ -6,16 +6,16 @@ import type { WriteLimits } from './write-limits.ts'
 /** The memory of an instance that has not executed, without its batch and its keys. */
 const OPEN_INSTANCE_BYTES = 512
 
-/** With a member down, a new epoch discards the backlog at this fraction of its memory, so that no client waits. */
+/** With a member down, a new epoch discards the backlog at this fraction of its memory share, so no write waits. */
 const ROLLOVER = 3 / 4
 
-/** An excess of memory throttles writes only after this long. If all members keep up, it is truncated sooner. */
+/** A backlog above its memory share throttles writes only after this long. Normally it shrinks sooner. */
 const TRUNCATION_MS = 400
 
-/** While it cannot be discarded, the backlog may exceed its memory by this fraction in a minute, then more slowly. */
+/** While writes are throttled, the backlog may grow by this fraction of its memory share in the first minute. */
 const STEP = 1 / 8
 
-/** Writes are throttled from this multiple of the operator's limit. The backlog then grows in steps of the limit. */
+/** Writes are throttled once the backlog exceeds this multiple of `backlogLimitBytes`. */
 const FREE_LIMITS = 2
 
 /** An excess over {@link FREE_LIMITS} throttles only after this long, in which a new epoch usually discards it. */
@@ -35,14 +35,15 @@ interface BacklogLimitsParts extends MemberParts {
 
 /**
  * Bounds the backlog: the instances that are retained because some member has not executed them (protocol.md §11). A
- * rollover to a new epoch discards it, but waits for a state transfer. There are two bounds:
+ * rollover to a new epoch discards it, but is postponed during a state transfer. There are two bounds:
  *
  * - It has a share of the memory. Above that share, no batch of clients is proposed until instances are truncated. If
  *   that takes long, a member is down or lags: the epoch must roll over, and writes are throttled until it does.
- * - Its whole size has the operator's limit. Far above that, writes are throttled while the rollover is postponed.
+ * - Its size in memory and on disk is limited by `backlogLimitBytes`. Far above that, writes are throttled while the
+ *   rollover is postponed.
  */
 export class BacklogLimits implements TurnPart {
-  /** The memory of the backlog at the member that needs the most for it, as of the last check. */
+  /** An estimate of the most memory that the backlog takes on any member, as of the last check. */
   memoryBytes = 0
   /** Whether the batches of clients must wait. */
   isPaused = false
@@ -53,7 +54,7 @@ export class BacklogLimits implements TurnPart {
   #minLags = new Map<number, number>()
   #isAnyDown = false
   #checkMs = 0
-  /** Whether the memory throttles writes, and when it last did not. */
+  /** Whether writes are throttled because of the backlog's memory, and when they last were not. */
   #isThrottled = false
   #freeMs = 0
 
@@ -97,8 +98,8 @@ export class BacklogLimits implements TurnPart {
     const allowedBytes = this.#memoryThrottle.check(this.memoryBytes, shareBytes, STEP * shareBytes, nowMs)
     this.#isThrottled = allowedBytes < Number.POSITIVE_INFINITY
     if (!this.#isThrottled) this.#freeMs = nowMs
-    // When throttling begins, nothing is allowed until the queued writes have timed out. They would otherwise use up at
-    // once what the throttle allows in a long time.
+    // When throttling begins, no write is allowed until the queued ones have timed out. They would otherwise use up at
+    // once the growth that the throttle spreads over a long time.
     const queueTimeoutMs = options.requestTimeoutMs / 2
     const maxBytes = this.#isThrottled && nowMs - this.#freeMs <= queueTimeoutMs ? 0 : allowedBytes
     limits.maxWriteBytes.memory = maxBytes
@@ -113,7 +114,7 @@ export class BacklogLimits implements TurnPart {
     limits.maxWriteBytes.backlog = this.#sizeThrottle.check(bytes, FREE_LIMITS * limitBytes, limitBytes, nowMs)
   }
 
-  /** Estimates the most instances that a member has received and not executed: by how many its lag has grown. */
+  /** Estimates the most unexecuted instances in any member's memory, as the growth of its lag while it was up. */
   #openInstances(): number {
     const { lags } = this.#member.core
     const minLags = new Map<number, number>()

@@ -3,7 +3,7 @@ import type { Lag } from '../../../core/protocol/floor.ts'
 /** A live member that lags by at most this many instances reaches the next epoch without a checkpoint. */
 const NEAR_INSTANCES = 256
 
-/** What a replica retains because some member has not executed it, and for which members (protocol.md §10). */
+/** The instances that a replica retains because some members have not executed them (protocol.md §10). */
 export interface Backlog {
   /** Its approximate size, in memory and in the journal. */
   readonly bytes: number

@@ -7,13 +7,14 @@ import type { MemoryLimit } from './memory-limit.ts'
 import type { WriteLimits } from './write-limits.ts'
 
 /**
- * The backlog is the part of the journal that is kept for lagging members. From the fraction `THROTTLED` of the
- * journal's share of the disk, it throttles large writes. From `OVERDUE`, it is discarded even during a state transfer.
+ * The backlog is the part of the journal that is kept for lagging members. Once it takes the fraction `THROTTLED` of
+ * the journal's share of the disk, large writes are throttled. From `OVERDUE` on, a new epoch discards the backlog,
+ * even if that aborts a state transfer.
  */
 const THROTTLED = 3 / 4
 const OVERDUE = 7 / 8
 
-/** While throttled, each member accepts large writes for this fraction of the journal's share per second. */
+/** While throttled, a member accepts large writes at a rate of this fraction of the journal's share per second. */
 const THROTTLED_RATE = 1 / 256
 
 /** A member is behind in time if it has not executed what this replica had executed this long ago. */
@@ -42,14 +43,14 @@ export interface JournalShareParts extends MemberParts {
  * new epoch, after which they journal nothing until they have fetched a checkpoint.
  *
  * A member whose disk is too small for the data is undersized. It may have no space for a checkpoint, and then cannot
- * trim its journal when the others do. While no majority is up without it, its share is therefore not raised, and its
- * refusal of writes applies to all members.
+ * trim its journal when the others do. So while the quorum needs that member, its share does not grow with the state as
+ * other shares do, and all members refuse writes whenever it does.
  *
- * For that rule, a member that is behind in time counts as up. A heartbeat does not say why a member refuses writes. So
- * if such a needed member only drains its clients before a shutdown, that stops all writes too.
+ * The quorum needs it if no majority is up without it, even counting members that are behind. A heartbeat does not say
+ * why a member refuses writes, so all writes also stop if that member merely drains its clients before a shutdown.
  */
 export class JournalShare {
-  /** The indexes of the members that are {@link BEHIND_MS} behind. Time decides, as few instances can be many bytes. */
+  /** The indexes of the members that are {@link BEHIND_MS} behind. A count of instances would ignore their size. */
   behindInTime: readonly number[] = []
   isThrottled = false
   readonly #member: JournalShareParts
@@ -142,7 +143,7 @@ export class JournalShare {
       const refuses = row !== core.id && core.refuses(row) === Refuses.writes
       return memoryLimit.undersized.includes(member.id) ? { refuses, mib: shares.journalMibOf(member.id) } : []
     })
-    // Count on the members that accept writes first, and among them on those with the largest shares.
+    // To complete the quorum, prefer members that accept writes, and among them those with the largest shares.
     small.sort((one, other) => Number(one.refuses) - Number(other.refuses) || other.mib - one.mib)
     const needed = small.slice(0, Math.max(core.quorums.slow - (up.length - small.length), 0))
     this.#neededBytes = Math.min(...needed.map(({ mib }) => mib)) * 2 ** 20

@@ -24,11 +24,11 @@ const RECOVERED = 1 / 20
 
 /**
  * While the quorum needs a member whose disk is too small for the data, the data may grow to this multiple of that
- * member's limit. The result is a fifth of its volume.
+ * member's limit. A disk's limit is an eighth of its size, so the data may then take a fifth.
  */
 const STRETCH = 8 / 5
 
-/** A member that has sent no heartbeat for this long is down. A change of epoch takes less. */
+/** A member that has sent no heartbeat for this long is down. The silence during a change of epoch is shorter. */
 const SILENCE_MS = 3000
 
 export interface MemoryLimitOptions {
@@ -44,9 +44,10 @@ export interface MemoryLimitOptions {
  * send theirs in every heartbeat. A member that is down counts with its last limit, because it has to load the state
  * when it returns. That limit is forgotten when the member is removed, or when this replica restarts.
  *
- * Some writes may exceed the limit by a fraction of it, the reserve. A disk whose limit the data exceed by more than
- * that is undersized. Its limit is ignored while a majority has room, because refusing writes would not make the data
- * fit there. But the disk must not fill up while no majority is up without its member.
+ * Some writes may exceed the limit by a fraction of it, the reserve. A small disk lowers the limit of its member. If
+ * the data exceed that limit and its reserve, the disk is undersized. Its limit is then ignored while a majority has
+ * room, because refusing writes would not make the data fit there. While the quorum needs that member, {@link STRETCH}
+ * times its limit applies, so that the disk does not fill up.
  */
 export class MemoryLimit implements TurnPart {
   /** The limits that this replica sends in heartbeats, in bytes. `diskLimit` is 0 unless its disk sets its limit. */
@@ -69,7 +70,7 @@ export class MemoryLimit implements TurnPart {
   warning: string | null = null
   /** The limits of the other members, by id. */
   readonly #peers = new Map<number, DataLimits>()
-  /** The time of the last poll, and of the poll before each member's last heartbeat. */
+  /** The time of the last poll, which also serves as the arrival time of heartbeats in `#heardMs`. */
   #nowMs = 0
   readonly #heardMs = new Map<number, number>()
   #id = -1
@@ -138,7 +139,6 @@ export class MemoryLimit implements TurnPart {
     throw new EpaxosError(ErrorCode.badChange, `${what}: ${remedy}`)
   }
 
-  /** Records the limits in a member's heartbeat. */
   heard(id: number, { memoryLimit, diskLimit }: DataLimits): void {
     this.#heardMs.set(id, this.#nowMs)
     const known = this.#peers.get(id)
@@ -221,8 +221,8 @@ export interface Grant {
   /** The most bytes that any attempt would get now. A write that needs more gets `memory_full`, and is not resent. */
   readonly room: number
   /**
-   * Set if a move may get more than `room`. A move is a write that takes an element from a queue. It then runs in an
-   * attempt of its own, so that the commands behind it cannot spend its grant.
+   * Set if a move may get more than `room`. A move is a write that takes an element from a queue. If this is set, the
+   * move runs in an attempt of its own, so that the commands behind it cannot spend its grant.
    */
   readonly hasMoveRoom?: true
 }
@@ -236,7 +236,7 @@ export interface GrowthGrants {
    *
    * @param wanted the bytes with which the attempt will probably not halt
    * @param needed the bytes without which it will halt at once; 0 if that is unknown
-   * @param likely the extra bytes that earlier groups of the client have needed
+   * @param likely the bytes beyond `wanted` that earlier groups of the client have needed
    * @param isMove the attempt has one write, which takes an element from a queue and has halted for lack of room
    */
   grant(wanted: number, needed: number, requester: Requester, likely?: number, isMove?: boolean): Grant | null
@@ -245,9 +245,9 @@ export interface GrowthGrants {
 }
 
 /**
- * A client with credit may write into the reserve above the limit, and then owes those bytes. It may owe this fraction
- * of what is left of the reserve, so any number of clients leave some for the next one. The fraction is less than one
- * over the maximum number of members, all of which lend at the same time.
+ * A client whose `Requester` has `credit` may write into the reserve above the limit, and then owes those bytes. It may
+ * owe this fraction of what is left of the reserve, so some is always left for the next client. All members lend at the
+ * same time, so the fraction is less than 1/n for the largest cluster of n members.
  *
  * The idea is that of the dynamic thresholds in shared-memory switches (Choudhury and Hahne, 1998).
  */
@@ -260,7 +260,7 @@ const CREDIT = 1 / 16
  * - `LARGE_CREDIT` of what is left of the first `LARGE_LOANS` of the reserve;
  * - `SMALL_CREDIT` of what is left of the first `SMALL_LOANS` of the reserve.
  *
- * So hundreds of producers leave enough for a worker to register.
+ * So even hundreds of clients that add jobs leave enough of the reserve for a new worker's first writes.
  */
 const LARGE_LOANS = 1 / 2
 const LARGE_CREDIT = 1 / 8
@@ -286,8 +286,8 @@ const LIKELY_EXTRA = 1 / 8
 /**
  * Enforces the memory limit at admission. The growth that an attempt may cause is reserved until it has executed. Each
  * of n members reserves at most 1/n of the free room, so together they stay below the limit without asking each other.
- * The exception is one write that needs more than that share and still fits: it runs while nothing else is reserved.
- * Execution also lets an expensive write exceed its grant, up to the free room, so that it need not run twice.
+ * The exception is one write that needs more than that share and still fits: it runs while nothing else is reserved. A
+ * write that took much work may also exceed its grant, up to the free room, so that it need not run twice.
  */
 export class Reservations implements GrowthGrants {
   /** The sum of the open grants. */
@@ -357,8 +357,8 @@ export class Reservations implements GrowthGrants {
    *
    * @param freeBytes negative if the reserve is in use
    * @param owedBytes null for a client without credit
-   * @param openBytes what all members have reserved, if each has as much as this member. No member sees the open loans
-   * of the others, so they count twice against the reserve, and together take at most half of it
+   * @param openBytes what all members have reserved, if each has as much as this member. No member sees the open grants
+   *   of the others, so this estimate counts twice, and all grants take at most half of the reserve
    */
   #available(freeBytes: number, parts: number, owedBytes: number | null, isMove: boolean, openBytes = 0): number {
     const ownBytes = Math.max(freeBytes - openBytes, 0) / parts

@@ -2,8 +2,8 @@
 const STEP_MS = 60_000
 
 /**
- * A write is accepted if `SHARE` writes of its size fit into the room that is left, plus 1/`PART` of a step. So small
- * writes pass while large ones wait, and no client waits for long.
+ * A write is accepted if `SHARE` writes of its size would take the backlog at most `stepBytes / PART` above its allowed
+ * size. So small writes pass while large ones wait, and no client waits for long.
  */
 const SHARE = 16
 const PART = 8
@@ -22,7 +22,7 @@ export class Throttle {
   #freeMs = 0
   #firstBytes = 0
 
-  /** @param graceMs how long an excess is not throttled */
+  /** @param graceMs how long the backlog may exceed the bound before writes are throttled */
   constructor(graceMs: number) {
     this.#graceMs = graceMs
   }

@@ -14,11 +14,11 @@ const FAILURE_MS = 25 * 60_000
 const LOG_INTERVAL_MS = 10_000
 
 /**
- * Decides whether this replica lets a write exceed the limit on the work of one command. This credit lets a rare long
- * script pass, such as one that clears the backlog of a queue, while long pauses stay rare. Every replica deducts each
- * such write from its own credit, whichever replica has granted it.
+ * Decides whether this replica lets a write exceed the limit on the work of one command. The excess is paid from a
+ * credit that refills over time. So an occasional long script can run, such as one that empties a large queue, but long
+ * pauses stay rare. Every replica deducts each such write from its own credit, whichever replica has granted it.
  *
- * The credit outlives epochs, and is not replicated: the decision travels with the write, so all execute it alike.
+ * The credit outlives epochs, and is not replicated: the write carries the decision, so all replicas execute it alike.
  */
 export class WorkCredit {
   readonly #clock: Pick<Clock, 'now'>

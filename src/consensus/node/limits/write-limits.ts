@@ -43,7 +43,7 @@ export class WriteLimits {
    * members nearly fills its share of the disk. A group of any size is accepted while it is positive.
    */
   journalCreditBytes = Number.POSITIVE_INFINITY
-  /** While the backlog is far above its limit, or above its share of the memory, larger groups must be read-only. */
+  /** The largest write that is accepted. It is finite while the backlog exceeds its size limit or its memory share. */
   readonly maxWriteBytes = { backlog: Number.POSITIVE_INFINITY, memory: Number.POSITIVE_INFINITY }
   /**
    * While the sessions of a kind exceed their capacity, their writes are refused. The kinds are sessions whose name a
@@ -64,7 +64,7 @@ export class WriteLimits {
    * Throws an `EpaxosError` if the group, which has this size, is refused.
    *
    * @param isDue whether the group only expires keys, and comes from no client
-   * @param isInSessionStream whether its reads are recorded in its session
+   * @param isInSessionStream whether a session orders the group, and so records even its reads
    */
   check(group: PreparedGroup, bytes: number, isDue = false, isInSessionStream = false): void {
     const isForCommands = group.kind === GroupKind.commands

@@ -69,8 +69,8 @@ export function createCore(member: AdaptedParts): CoreHandle {
     readBatch: journal === null ? null : batchReader(journal, members),
     stateHash: () => (machine.isReleased ? 0 : member.executor.quickHash()),
     refuses: () => {
-      // Members pass through a change of epoch at different times. One that is only waiting for the next epoch reports
-      // no refusal, or its peers would advise its clients to leave it.
+      // This tells the peers which requests the member refuses. A member that only waits for the next epoch reports no
+      // refusal, or peers that are already in that epoch would advise clients to avoid it.
       if (member.notReady !== null && !options.isChanging()) return Refuses.everything
       const { onlyReads, isJournalFull } = member.limits
       return onlyReads || isJournalFull || options.drain.hasBegun ? Refuses.writes : Refuses.nothing
@@ -129,8 +129,8 @@ export function createExecutor(member: AdaptedParts): Executor {
     },
     reconfigure: (membership) => member.epochEnd.executed(membership),
     onOverrun: (overrun, command) => {
-      // A write that exceeded the work limit counts only while the member runs. A replay of the journal delays no
-      // client, and repeats writes that may be days old.
+      // A write that exceeded the work limit is charged to the credit for such writes, except in a replay of the
+      // journal, which delays no client and repeats writes that may be days old.
       if (member.state.isRunning)
         options.workCredit.record(overrun, () => commandText(machine, command, 0, command.length))
     },

@@ -7,7 +7,7 @@ import type { Proposals } from '../clients/writes/proposals.ts'
  */
 const QUIET_ITERATIONS = 3
 
-/** The longest wait for a stream of new connections to end, in request timeouts. */
+/** The longest wait for a stream of new connections to end, as a fraction of the request timeout. */
 const MAX_TIMEOUTS = 1 / 4
 
 interface DeparturesParts extends MemberParts {
@@ -15,13 +15,14 @@ interface DeparturesParts extends MemberParts {
 }
 
 /**
- * Holds proposals back after a gap, in which the event loop stood still, until the ports have read which clients have
- * closed their connections meanwhile. Those clients may have written elsewhere since (architecture.md, Outages).
+ * Holds proposals back after a gap, in which the event loop stood still, until the servers have noticed which clients
+ * disconnected meanwhile. Their old writes must not overwrite what they have written elsewhere since (architecture.md,
+ * Outages).
  */
 export class Departures {
   readonly #member: DeparturesParts
   #waits = 0
-  /** When the last gap or its wait ended, in ms. */
+  /** When the last gap, or the wait that followed it, ended, in ms. */
   #endedMs = Number.NEGATIVE_INFINITY
   /** Whether proposals have waited, and have had no chance to be sent since. */
   #owesTurn = false
@@ -35,7 +36,7 @@ export class Departures {
     return this.#waits > 0 || readMs <= this.#endedMs
   }
 
-  /** Returns whether proposals may have their turn, which they must then take. */
+  /** Returns whether proposals may be sent now. If so, the caller must send them. */
   takeTurn(): boolean {
     if (this.#waits > 0) return false
     this.#owesTurn = false
@@ -43,15 +44,15 @@ export class Departures {
   }
 
   /**
-   * Called after a gap in which the process was busy. Proposals get a turn between two such waits, so that a series of
-   * long commands cannot hold them back for ever.
+   * Called after a gap in which the process was busy. Waits like {@link afterPause}, unless proposals are still unsent
+   * from the last wait: a series of long commands must not hold them back for ever.
    */
   afterWork(): void {
     this.#endedMs = this.#member.options.clock.now()
     if (this.#waits === 0 && !this.#owesTurn) this.afterPause()
   }
 
-  /** Called after a pause of the process. Waits until the accept backlogs are empty, and their input is read. */
+  /** Called after a pause of the process. Waits until all queued connections are accepted and read. */
   afterPause(): void {
     const { proposals } = this.#member
     const { clock, requestTimeoutMs } = this.#member.options

@@ -30,7 +30,7 @@ export interface InFlight {
   readonly proposals: readonly UnexecutedGroup[]
   readonly reads: readonly CarriedReads[]
   readonly watches: readonly WatchRequest[]
-  /** The cluster's time as it was last known, so that no request finds an expired key again in the next epoch. */
+  /** The cluster's time as it was last known, so that a key that has expired stays expired in the next epoch. */
   readonly time: KnownTime | null
 }
 
@@ -126,12 +126,12 @@ export class EpochEnd {
   }
 
   /**
-   * Tells the peers that this removed member broadcasts no more notices (messages outside the log), so that they need
-   * not suspect a loss. The end of the epoch does not wait for that message.
+   * Tells the peers that this removed member broadcasts no more notices (messages outside the log), so that they do not
+   * assume that its last notices were lost. The end of the epoch does not wait for that message.
    */
   #endNotices(): void {
     const { options, proposals } = this.#member
-    // The response to an executed command may still cause a notice.
+    // Wait for pending responses: delivering the result of a command may broadcast one more notice.
     if (this.#hasEndedNotices || proposals.responses.pending) return
     this.#hasEndedNotices = true
     options.notices.end()
@@ -164,10 +164,10 @@ export class EpochEnd {
    * Writes the closing checkpoint: the state after the change and the commands in a dependency cycle with it, which is
    * the initial state of the next epoch. Retries until it is complete and synced; rejects after {@link stop}, or if it
    * is unknown whether the checkpoint has reached the disk. The replica keeps voting until the checkpoint is nearly
-   * complete. The whole journal then belongs to the closed epoch, so the checkpoint is ordered after it.
+   * complete. It then stops, so the checkpoint covers the whole journal, and no record of the closed epoch follows it.
    *
-   * Clients wait during this. The state itself is therefore omitted if the last checkpoint and the journal contain it;
-   * the first checkpoint that is taken in the next epoch includes it.
+   * Clients wait meanwhile. The machine's state is therefore omitted if a restart can rebuild it from the previous
+   * checkpoint and the journal. The next regular checkpoint includes it.
    */
   async #close(start: EpochStart, checkpointer: Checkpointer): Promise<void> {
     const { executor, options } = this.#member
@@ -249,8 +249,9 @@ export class EpochEnd {
   }
 
   /**
-   * Freezes the member because its peers are in a later epoch, until {@link stay} is called. Resolves with its records
-   * of starts and peers once everything is durable. Rejects with `closed` if this replica closes the epoch itself.
+   * Freezes the member because its peers are in a later epoch, until {@link stay} is called. Once the journal is
+   * durable, resolves with the records of the members' data directories and restarts. Rejects with `closed` if this
+   * replica closes the epoch itself.
    */
   async giveWay(members: Membership): Promise<MemberRecord[]> {
     const member = this.#member
@@ -263,7 +264,7 @@ export class EpochEnd {
       'replica is behind: peers are in a later membership epoch; fetching a checkpoint',
     )
     member.freeze(true)
-    // `freeze` runs the member once more, which may have executed the change.
+    // `freeze` runs one last turn, in which the membership change may have executed.
     if (!epochs.isOpen) {
       member.freeze(false)
       throw endsHere()
@@ -275,8 +276,8 @@ export class EpochEnd {
   }
 
   /**
-   * Undoes {@link giveWay} because the checkpoint was unusable. The member resumes until it has another checkpoint:
-   * while frozen it admits no restarted peer, and there may be no other peer.
+   * Undoes {@link giveWay} because the peer's checkpoint was unusable. The member must not stay frozen until it gets
+   * another: while frozen it accepts no link from a restarted peer, which may be the only source of a checkpoint.
    */
   stay(): void {
     this.#member.freeze(false)
@@ -300,7 +301,8 @@ export class EpochEnd {
     watches.takeOver(carried.watches)
     const nowMs = options.clock.now()
     for (const { group, deadlineMs, waiters, requester } of carried.proposals) {
-      // No member notices a pause between two epochs, in which a client may have failed over or given up.
+      // A pause of the process between two epochs goes undetected, and its clients may have failed over meanwhile. So a
+      // client's request that is past its deadline is refused.
       const isOverdue = deadlineMs <= nowMs && requester.origin !== 'replica'
       for (const respond of waiters) {
         if (isOverdue) respond(OVERDUE)

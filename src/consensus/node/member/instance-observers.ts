@@ -19,8 +19,8 @@ interface RecordingNode {
 }
 
 /**
- * The observers of a replica's instances, across epochs. An instance is sampled with all its steps or not at all. No
- * events are created while there is no observer.
+ * The observers of a replica's instances, across epochs. They get either all steps (phase changes) of an instance or
+ * none. No events are created while there is no observer.
  */
 export class InstanceObservers implements Instances {
   /** The number of instances that executed while there was an observer, but exceeded the sampling rate. */

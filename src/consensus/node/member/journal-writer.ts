@@ -44,7 +44,7 @@ export class JournalWriter {
       throw new EpaxosError(ErrorCode.storage, `unexpected journal entry number: expected ${number}, got ${appended}`)
   }
 
-  /** Writes records of the members' starts and directories. Resolves with their journal number once it is durable. */
+  /** Writes records about members' restarts and data directories. Resolves with the entry's number once durable. */
   write(records: readonly MemberRecord[]): Promise<number> {
     if (this.#closed) return Promise.reject(CLOSED)
     const { core } = this.#member

@@ -1,6 +1,6 @@
 import { EVERYTHING, type Footprint, type KeyHash } from '../../../core/engine/footprint.ts'
 
-/** The ring size: 8 MiB, a few seconds at 200,000 keys per second. */
+/** The full size of the ring buffer, in 32-bit words: 8 MiB, or a few seconds at 200,000 keys per second. */
 const WORDS = 1 << 21
 
 /** The initial ring size. The ring grows before it overwrites anything; most members never write 8 MiB. */
@@ -35,7 +35,6 @@ export class KeyTrail {
     return at
   }
 
-  /** Grows the ring to include the position. Nothing is overwritten until the ring has its full size. */
   #grow(position: number): void {
     let length = this.#words.length
     while (length <= position && length < WORDS) length *= 2

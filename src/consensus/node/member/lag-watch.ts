@@ -8,8 +8,8 @@ const LAG_MS = 2000
 const CAUGHT_UP_MS = 500
 
 /**
- * Until a member lags, overlapping measurements of its lag begin at this interval. A single one would end only when the
- * lag is far above the threshold, and the writes in flight would then take too long to get their replies.
+ * Until a member lags, overlapping measurements of its lag begin at this interval. With one at a time, a growing lag
+ * would be noticed only far above {@link LAG_MS}, and the replies to the writes in flight would come too late.
  */
 const OVERLAP_MS = 100
 
@@ -17,7 +17,7 @@ const OVERLAP_MS = 100
 const FIRST_PROBATION_MS = 5000
 const MAX_PROBATION_MS = 80_000
 
-/** A member that has not been behind for this long has no probation. */
+/** After this long without lag, earlier lags are forgotten, and the next one is no relapse. */
 const RELAPSE_MS = 300_000
 
 /** The broadcast by which a member asks its peers to yield (to execute more slowly), and how long it is valid. */
@@ -53,11 +53,11 @@ interface LagWatchParts extends MemberParts {
 
 /**
  * Detects that a member executes more slowly than a majority of the members (architecture.md, Outages). It notes how
- * many instances the majority has executed, and measures how long it takes to get that far. Members are compared by
- * that one number, so those that lag are a minority. A measurement ends when nothing is left to execute: a member that
- * waits for its links is not slow.
+ * many instances the majority has executed, and measures how long it takes to get that far. All members are ranked by
+ * their count of executed instances, so only a minority can lag. A measurement ends when nothing is left to execute: a
+ * member that waits for its links is not slow.
  *
- * Lag never adds to another failure: without a ready majority of other members, the lag and the probation end at once.
+ * A member counts as lagging or on probation only while a majority is ready without it, and can take over its clients.
  * So with one of three down, or two of three slow, a slow member may stay ready while its requests time out.
  *
  * Executing the commands of others costs almost as much as serving clients, so under full load a lag would hardly
@@ -97,7 +97,7 @@ export class LagWatch implements TurnPart {
     if (!this.isLagging && this.#goals.length === 0 && !this.#member.executor.isBehind) return
     const instances = this.#executedByMajority
     if (instances === undefined) {
-      // Without a majority of others to serve the clients, the readiness check decides alone.
+      // No majority of other members could serve the clients, so lag must not make this member unready.
       this.isLagging = false
       this.#goals = []
       return
@@ -152,7 +152,7 @@ export class LagWatch implements TurnPart {
     // A member that returns after a restart or an outage is not known to be slow.
     this.#keepsPace = history.probationMs === 0
     if (this.#keepsPace) this.#lastMs = Number.POSITIVE_INFINITY
-    // Only measurements that lie far apart show whether the lag still grows.
+    // Keep only the oldest measurement: overlapping ones differ too little to show whether the lag still grows.
     this.#goals.length = 1
     this.isLagging = true
     this.#member.outages.onLag(wasReady)

@@ -1,6 +1,6 @@
 import type { MemberParts } from '../base/turn-part.ts'
 
-/** The process was paused if work takes more than this many times its CPU time, or the state machine's estimate. */
+/** Work that lasts more than this many times its CPU time (measured or estimated) means that the process was paused. */
 const MAX_SLOWDOWN = 10
 
 /** State machines meter their work in ns. */
@@ -18,10 +18,10 @@ const SAMPLE_MS = 50
 /** While requests are waiting, each peer sends a heartbeat more often than this, unless it is executing a command. */
 const SILENT_MS = 150
 
-/** How long peers may be assumed to still execute a long command. By then, the links to a silent peer are closed. */
+/** How long peers may be assumed to still execute a long command. After this, a silent peer's link is closed. */
 const MAX_WAIT_MS = 5000
 
-/** This share of each long command counts against the timeouts, up to a limit in ms, so that they expire in the end. */
+/** This share of a long command, up to `MAX_COUNTED_MS`, counts against timeouts, so that they still expire. */
 const COUNTED_SHARE = 0.1
 const MAX_COUNTED_MS = 100
 
@@ -40,21 +40,23 @@ interface LongCommandsParts extends MemberParts {
 }
 
 /**
- * Decides which time counts against no timeout, because long commands took it:
+ * A long command blocks the event loop. This class discounts such time, which means that it postpones all timeouts by
+ * as much. It discounts:
  *
  * - the time inside a long command, in which this replica could not respond to anything;
  * - a long gap between two turns in which the process used the CPU. That covers what no state machine estimates: cold
  *   code, garbage collection, a server that parses a large request, and state machines that report no work;
  * - after a long execution, the time in which a quorum is silent. Peers execute the same command, and may finish later.
  *
- * All end at {@link MAX_SLOWDOWN} times the metered work or the CPU time, so a pause or a failure is still detected.
- * Their sum is bounded too. A part of each command always counts. And local work, such as a stale read, counts in full
- * once the replica has listened in vain for a quorum, or its disk hangs: that work is not why requests wait.
+ * Each discount is at most {@link MAX_SLOWDOWN} times the metered work or the CPU time, so a pause or a failure is
+ * still detected. A part of each command is never discounted, so a series of them cannot postpone a timeout for ever.
+ * Work that only this replica does, such as a read, is not discounted while no quorum responds or the disk hangs: that
+ * work is then not why requests wait.
  *
  * The clock itself is not stopped: key expiry, round trips and the age of stale reads need the real time.
  *
- * A long read runs on one replica, which its peers treat as down meanwhile. If they lack a quorum without it, they
- * refuse requests until it ends.
+ * A long read runs on one replica, which its peers treat as down meanwhile. If they lack a quorum without that replica,
+ * they refuse requests until the read ends.
  */
 export class LongCommands {
   /**
@@ -70,7 +72,7 @@ export class LongCommands {
   quietUntilMs = 0
   readonly #member: LongCommandsParts
   readonly #quorumPeers: number
-  /** Up to this time, in ms, it has been decided what is discounted. */
+  /** The time up to which discounts have been granted, in ms, so that no period is discounted twice. */
   #accountedMs = 0
   /** When a quorum was last heard, in ms, and the peers that were heard since. */
   #quorumMs = 0
@@ -152,14 +154,14 @@ export class LongCommands {
   #discount(tookMs: number, creditMs: number, nowMs: number): void {
     const { core, turns } = this.#member
     const explainedMs = Math.min(Math.max(0, tookMs), creditMs)
-    // What a request waits for can arrive only with a poll for I/O. So only the first command after a poll has a part
-    // that counts against the timeouts.
+    // The messages that a request waits for arrive only when the event loop polls for I/O. So `COUNTED_SHARE` applies
+    // only to the first long command after each poll.
     const isFirst = this.#explainedMs === 0 && !this.isYielding
     const countedMs = isFirst ? Math.min(COUNTED_SHARE * explainedMs, MAX_COUNTED_MS) : 0
     if (isFirst) this.#yield()
     this.#explainedMs += explainedMs
     const isLocal = !this.#isExecuting && !this.#hasExecuted
-    // Local work counts in full here. Only the time in which peers may still execute an earlier command does not.
+    // Without a quorum or a disk, local work is not discounted. Only the wait for peers that may still execute is.
     if (isLocal && (this.#isCutOff || core.isDiskHung)) this.discountSilence(nowMs)
     else turns.discount(explainedMs - countedMs)
     // Otherwise the core would mistake this time for a pause, and restart its timeouts for the peers and the disk.
@@ -172,7 +174,7 @@ export class LongCommands {
     this.waitsUntilMs = Math.max(this.waitsUntilMs, nowMs + Math.min(creditMs - explainedMs, MAX_WAIT_MS))
   }
 
-  /** The frames that peers have sent during local work arrive with the next poll. If none do, the peers are silent. */
+  /** Sets {@link #isCutOff} unless the next poll for I/O delivers what a quorum has sent during the local work. */
   #listenForQuorum(startMs: number, endMs: number): void {
     if (!this.awaitsQuorum) this.#heard.clear()
     this.#unheardSinceMs ??= startMs

@@ -34,7 +34,7 @@ import type { Space } from './space.ts'
 
 /** The environment and the settings of a replica, which it passes on to the `Member` of each epoch. */
 export interface NodeOptions {
-  /** The nonce of this start: 16 random bytes. */
+  /** 16 random bytes that identify this start of the replica. */
   readonly startNonce: Uint8Array
   readonly engine: Engine
   /** Whether and how the replica may bootstrap a cluster. Set if it has a disk and knows of no bootstrapped cluster. */
@@ -45,7 +45,7 @@ export interface NodeOptions {
   readonly directory?: string
   /** Where checkpoints are kept; without it none are taken, and the journal is never trimmed. */
   readonly checkpoints?: CheckpointStore
-  /** Opens the state that precedes the first checkpoint; without it, the machine must be in that state at the start. */
+  /** Opens the state before the first command. If this is absent, the machine must start in that state. */
   readonly openInitialState?: OpenInitialState
   /** The thresholds at which checkpoints are taken, and their rate of writing; `CHECKPOINT_LIMITS` by default. */
   readonly checkpointLimits?: CheckpointLimits
@@ -58,11 +58,11 @@ export interface NodeOptions {
   /** The time after which a pending command fails with outcome `unknown`. */
   readonly requestTimeoutMs: number
   readonly timing?: Timing
-  /** How many own unexecuted instances are proposed without pacing; `WINDOW` by default. */
+  /** How many of its own instances may be unexecuted before the replica slows its proposals; `WINDOW` by default. */
   readonly window?: number
   /** Whether writes of keys that several regions contend for are forwarded to one member. */
   readonly forwarding: boolean
-  /** How far a peer's message may reach beyond the known slots of a row. Only tests lower it. */
+  /** By how many slots a peer's message may be ahead of the known instances of a proposer. Only tests lower it. */
   readonly slotsAhead?: number
   /** The round trip to a majority, in ms, from which the cluster counts as spanning regions. Only tests lower it. */
   readonly wideAreaMs?: number
@@ -74,8 +74,8 @@ export interface NodeOptions {
   /** A link with this many unsent bytes counts as congested; `CONGESTED_BYTES` by default. */
   readonly congestedBytes?: number
   /**
-   * A batch above this size uses the second connection of a link, so that it delays nothing; `LARGE_BATCH_BYTES` by
-   * default, less in simulations.
+   * A batch above this size uses the second connection of a link, so that it delays no other message;
+   * `LARGE_BATCH_BYTES` by default, less in simulations.
    */
   readonly largeBytes?: number
   /** How much is executed in one turn of the event loop, roughly in bytes processed; `WORK_PER_TURN` by default. */
@@ -84,7 +84,7 @@ export interface NodeOptions {
   readonly sessionLimits?: SessionLimits
   /** The minimum time for which a session is kept after its last use. */
   readonly sessionTtlMs: number
-  /** The most that is retained for members that are down, in bytes; 0 for no limit. */
+  /** The limit on the instances that are retained for members that are down, in bytes; 0 for no limit. */
   readonly backlogLimitBytes: number
   /** Called once on a fatal error: storage failed, the peers refused the member, or an invariant was violated. */
   readonly failed: (error: Error) => void
@@ -150,8 +150,8 @@ export interface ExecutionListener {
   /** Called when the state is replaced by a peer's, whose batches were not reported to {@link executes}. */
   skipsAhead(): void
   /**
-   * Called when the epoch ends with the batches executed so far. `members` are the records of the members' starts, for
-   * the next epoch.
+   * Called when the epoch ends with the batches executed so far. `members` identifies the data directory and the
+   * restarts of each member of the next epoch.
    */
   ends(next: EpochStart, members: readonly MemberRecord[]): void
 }
@@ -162,7 +162,7 @@ export interface MemberListener {
   feed: ExecutionListener | null
   /** Called when a member requests a checkpoint from this one. */
   asked(peer: number, ask: CheckpointAsk): void
-  /** Whether a state transfer is postponing the rollover to a new epoch, which would abort it. */
+  /** Whether a rollover (a new epoch that discards old instances) is postponed, as it would abort a state transfer. */
   isPostponed(): boolean
   /** Called while the journal retains so much for lagging members that a new epoch cannot wait for a state transfer. */
   onOverdue(): void

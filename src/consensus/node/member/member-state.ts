@@ -27,10 +27,10 @@ const REASONS: Record<MemberPhase, NotReady | null> = {
   failed: { kind: 'failed', text: 'the replica has failed' },
 }
 
-/** The phase of a member. Only the member changes it, except that the watch of the disk sets {@link isSuspended}. */
+/** The phase of a member. Only the member changes it, except that the disk space monitor sets {@link isSuspended}. */
 export class MemberState {
   phase: MemberPhase = 'replaying'
-  /** Whether the member works in this phase. Like {@link notReady}, it is a field, because every request reads it. */
+  /** Whether the phase is `running` or `closing`. It is a field, not a getter, because every request reads it. */
   isRunning = false
   /** Why the phase admits no requests; null if it does. */
   notReady = REASONS.replaying

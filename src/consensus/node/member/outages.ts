@@ -15,7 +15,7 @@ import type { MemberOptions } from './member-options.ts'
 import type { MemberStateView } from './member-state.ts'
 import type { PeerFrames } from './peer-frames.ts'
 
-/** If the event loop stands still for longer, apart from long work, the process was paused, as by SIGSTOP. */
+/** If the event loop stands still for longer than this without working, the process was paused, as by SIGSTOP. */
 export const STALL_MS = 1000
 
 const CUT_OFF = 'the replica was cut off from its peers or its disk during the request'
@@ -41,18 +41,19 @@ interface OutageParts {
 type Abandonable = Required<Pick<TurnPart, 'abandon'>>
 
 /**
- * Makes a member give up its clients when they may have failed over, so that no abandoned write takes effect later
- * (architecture.md, Outages). An outage ends when the member has caught up and is ready again. It has one of three
- * causes:
+ * Handles outages, in which a member's clients may have failed over (architecture.md, Outages). The member disconnects
+ * them and withdraws their pending writes, so that those cannot take effect later. An outage ends when the member has
+ * caught up and is ready again. It has one of three causes:
  *
  * - {@link poll}: the member is cut off from every quorum, or from its disk.
  * - {@link onLag}: it executes more slowly than a majority.
  * - {@link noticeGap}: its event loop has stood still for more than `OUTAGE_SILENCE_MS`, for whatever reason. Such a
  *   standstill is called a gap.
  *
- * After a shorter gap, connections stay open, and only the writes of clients that have left are withdrawn. But during a
- * pause, the peers may have admitted a copy of this data directory in its place (protocol.md §9). So nothing more
- * executes until a quorum has responded to a new probe.
+ * After a shorter gap, connections stay open, and only the writes of clients that have left are withdrawn. But while
+ * the process was paused, the peers may have replaced it with one that runs on a copy of its data directory
+ * (protocol.md §9). So nothing more executes until a quorum has responded to a probe, a read that starts after the
+ * pause.
  */
 export class Outages implements TurnPart {
   readonly #member: OutageParts
@@ -130,7 +131,6 @@ export class Outages implements TurnPart {
     return this.#earlierMs + this.#gapMs(nowMs) > OUTAGE_SILENCE_MS
   }
 
-  /** The length of the current gap, in ms. */
   #gapMs(nowMs: number): number {
     const suspendedMs = Math.max(0, this.#member.options.clock.wall() - nowMs - this.#aheadMs)
     return nowMs - this.#member.longCommands.awakeMs + suspendedMs
@@ -146,7 +146,7 @@ export class Outages implements TurnPart {
     return departures.covers(nowMs - withinMs) || (state.isRunning && this.#gapMs(nowMs) > STALL_MS)
   }
 
-  /** Holds proposals back if the command was a gap by itself. The rest of its turn runs before {@link noticeGap}. */
+  /** Holds proposals back at once if the command caused a gap: {@link noticeGap} would run only after they are sent. */
   afterLongCommand(): void {
     if (this.#gapMs(this.#member.options.clock.now()) > STALL_MS) this.#member.departures.afterWork()
   }
@@ -184,8 +184,8 @@ export class Outages implements TurnPart {
     const { executor, proposals, options } = member
     const { identity, transport, logger, workCredit } = options
     logger.warn({ stalledMs: Math.round(gapMs) }, 'process was paused or busy; disconnecting clients and peers')
-    // Allow no write to exceed the work limit for a while. A proxy may have cut off the reply to such a write, and its
-    // client would resend it, and cause the next outage.
+    // For a while, refuse writes that exceed the limit on one command's work. If such a write caused this gap, its
+    // client may have lost the reply, and would cause the next outage by resending it.
     workCredit.close()
     try {
       // A client that gets no response to its long command would resend it for ever.

@@ -23,10 +23,13 @@ export interface PeerFramesParts {
   readonly drops: Pick<DropCounter, 'add'>
 }
 
-/** A slow network sends this much in a few ms. */
+/** The default of `congestedBytes`. Even a slow network sends this much in a few ms. */
 export const CONGESTED_BYTES = 64 << 10
 
-/** A link has a bulk connection for large batches, and a main one, which gets at least this part of their memory. */
+/**
+ * The link to a peer has two connections: a bulk one for large batches, and a main one for all else. They share one
+ * limit on queued bytes, of which the main connection may always use this fraction.
+ */
 const MIN_MAIN_SHARE = 1 / 8
 
 /** Longer frames are split, because each received frame is a sign of life, even on a slow link. */
@@ -42,7 +45,7 @@ export class PeerFrames {
   /** The encoded messages of this turn, by row. */
   readonly #parts: Uint8Array[][]
   readonly #partBytes: number[]
-  /** The bytes queued since the last batch, by row. That batch has left once the send queue is no longer than this. */
+  /** The bytes queued after the last batch, by row. Once no more than these are unsent, that batch has been sent. */
   readonly #bytesSinceBatch: number[]
   /** The peers whose messages are kept until their first link is up, as a bit set of rows. */
   #awaited: Votes = 0
@@ -85,8 +88,8 @@ export class PeerFrames {
 
   /**
    * Keeps the messages for each peer until its first link is up, for at most `OUTAGE_MS`. A new epoch proposes before
-   * it has links, and the core resends a lost message only after hundreds of ms. To the peer, this is a slow network.
-   * Heartbeats are not kept: their timestamps would distort the round trips.
+   * it has links, and the core resends a lost message only after hundreds of ms. To the peer, kept messages look like a
+   * slow network. Heartbeats are not kept: their timestamps would distort the round trips.
    */
   awaitLinks(clock: Pick<Clock, 'now'>): void {
     const endMs = clock.now() + OUTAGE_MS
@@ -119,8 +122,9 @@ export class PeerFrames {
 
   /**
    * Adds messages to the frames of this turn. Encodes each message once, however many receivers it has. A peer whose
-   * link is full gets no batches or footprints (the hashes of their keys), and requests them later. Its other messages
-   * are still sent, and could keep the link full forever. So a batch always passes if no other one is queued.
+   * link is full gets no batches or footprints (the hashes of their keys), and requests them later. All other messages
+   * are still sent, and could keep the link full forever. So a batch is sent even on a full link if no other batch is
+   * queued.
    */
   add(messages: readonly { readonly to: number; readonly message: AnyMessage }[]): void {
     let last: AnyMessage | null = null
@@ -145,7 +149,7 @@ export class PeerFrames {
     }
   }
 
-  /** The bytes that the main connection may queue: the link's memory less the large batches, but at least a minimum. */
+  /** How many bytes the main connection may queue. It shares {@link #linkBytes} with the bulk connection. */
   #mainRoomBytes(to: number): number {
     const linkBytes = this.#linkBytes
     return Math.max(linkBytes - this.#member.transfers.bytesInFlight(to), linkBytes * MIN_MAIN_SHARE)
@@ -159,7 +163,7 @@ export class PeerFrames {
     return transport.buffered((this.#members.members[to] as MemberInfo).id) + (this.#partBytes[to] as number)
   }
 
-  /** Sends the frames. Identical frames for several peers, as is usual for a proposer, are copied and sealed once. */
+  /** Sends the frames. Identical frames for several peers, as is usual for a proposer, are built only once. */
   send(): void {
     const { transport } = this.#member.options
     let last: Uint8Array[] = []

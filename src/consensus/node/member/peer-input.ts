@@ -49,7 +49,6 @@ export class PeerInput {
     this.#member = member
   }
 
-  /** Called when a peer of this epoch has connected. */
   linkUp(peer: number): void {
     const { options, core, frames, transfers, time } = this.#member
     const row = rowOf(options.identity.members, peer)
@@ -113,7 +112,7 @@ export class PeerInput {
     if (isCoreMessage(message)) return core.receive(row, message)
     if (message.type === MessageType.batchFootprint) return core.learnFootprint(message)
     if (message.type === MessageType.batchMissing) return transfers.onMissing(row, message)
-    // Anything that this message produces for clients is sent only in a turn of the member, so schedule one.
+    // Output for clients is flushed only in a turn (a pass of the member's work on the event loop), so schedule one.
     this.#member.turns.arm()
     if (isNoticeMessage(message)) options.notices.receive(row, message)
     else if (message.type === MessageType.forward) {
@@ -132,7 +131,7 @@ export class PeerInput {
     if (equalBytes(bytes, 0, bytes.length, WATCHED, 0, WATCHED.length)) return watches.keep()
     const isCatchingUp = equalBytes(bytes, 0, bytes.length, CATCHING_UP, 0, CATCHING_UP.length)
     if (isCatchingUp) return this.#member.turns.yieldUntil(clock.now() + YIELD_MS - ageMs)
-    // The peer was silent because of a long command. That silence must not lengthen the timeout for its failure.
+    // The peer was silent because of a long command. The adaptive failure timeout must not learn from that silence.
     const wasBusy = equalBytes(bytes, 0, bytes.length, WAS_BUSY, 0, WAS_BUSY.length)
     if (wasBusy) return core.peers.onWasBusy(rowOf(identity.members, from))
     listeners.notice.emit(from, bytes, ageMs)

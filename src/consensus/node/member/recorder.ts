@@ -22,7 +22,7 @@ import type { AgreedTime } from '../clients/time/agreed-time.ts'
 import type { InstanceObservers } from './instance-observers.ts'
 import { KeyTrail } from './key-trail.ts'
 
-/** The maximum number of entries, which covers a few seconds under load. */
+/** The maximum number of entries, one per instance. It covers a few seconds under load. */
 const ENTRIES = 1 << 14
 
 /** The initial size of the hash table, which grows before it evicts an entry; many members never need more. */
@@ -73,7 +73,7 @@ export interface Recorded {
 
 /**
  * Records when recent instances reached each phase on this replica. It is always on, because slow requests are
- * investigated after the fact. A step costs a few stores into a flat array and no allocation.
+ * investigated after the fact. Recording a phase costs a few stores into a flat array and no allocation.
  */
 export class Recorder {
   readonly #member: Recorded
@@ -82,7 +82,7 @@ export class Recorder {
   #entries: Float64Array
   #size = FIRST_ENTRIES
   readonly #trail = new KeyTrail()
-  /** The key history is complete since this time: no later instance has been evicted. */
+  /** No instance that began after this time has been evicted from the table. */
   #completeSinceMs: number
 
   constructor(member: Recorded) {
@@ -307,7 +307,7 @@ export class Recorder {
   }
 }
 
-/** Barriers, readiness probes and the like touch no key: they are empty, or their only request has no commands. */
+/** Whether a replica proposed the batch for its own purposes: it is empty, or its only request has no commands. */
 function isInternalBatch({ commands }: Batch): boolean {
   return (
     commands.length < GROUP_HEADER_BYTES || (groupSize(commands, 0) === commands.length && readU32(commands, 8) === 0)

@@ -31,8 +31,8 @@ export interface SpaceWatchParts extends MemberParts {
 }
 
 /**
- * The intervals of the checks under load, and while the disk is nearly full. They are so short that the space which is
- * kept free (`Space.fullBytes`) cannot be used up between two checks.
+ * The intervals of the checks under load, and while the disk is nearly full. They are so short that the last
+ * `Space.fullBytes` of the disk cannot be used up between two checks.
  */
 const CHECK_MS = 200
 const LOW_SPACE_CHECK_MS = 25
@@ -128,7 +128,7 @@ export class SpaceWatch implements TurnPart {
   async #check(): Promise<void> {
     const { state, journal, limits, checkpointer } = this.#member
     const { clock, logger, fileWatch } = this.#member.options
-    // This looks for deleted files in the background.
+    // The check for deleted files of the data directory shares this timer, and runs in the background.
     fileWatch?.check()
     this.#writtenBytes = journal.bytes
     this.#checkedMs = clock.now()

@@ -21,7 +21,7 @@ import type { MemberParts } from '../base/turn-part.ts'
 /** A placeholder for a batch that the receiver already has, in a message that requires one. */
 const ELIDED: Batch = { footprint: Uint32Array.of(0), commands: Uint8Array.of(0) }
 
-/** A real batch is empty or consists of groups, whose headers are longer than one byte. */
+/** Whether the batch is {@link ELIDED}. The commands of a real batch never take exactly one byte. */
 export function isElided({ commands }: Batch): boolean {
   return commands.length === 1 && commands[0] === ELIDED.commands[0]
 }
@@ -48,7 +48,7 @@ interface Transfer extends InstanceId {
   /** Whether the peer has the batch, or will have it when the bulk connection has delivered it. */
   readonly isHeld: boolean
   readonly startMs: number
-  /** The offsets in the bytes of the bulk connection at which the batch, and the last message about it, end. */
+  /** Where the batch (`batchEnd`) and the last message about it (`end`) end in the bulk connection's byte stream. */
   readonly batchEnd: number
   end: number
   /** The hashes of the batch's keys, until they are sent ahead on the main connection; null if there are too many. */
@@ -67,8 +67,8 @@ class PeerTransfers {
   arrived = 0
   headSinceMs = 0
   /**
-   * For how long heartbeats ask the peers to wait for the frame at the head of the queue, in ms. It grows until the
-   * frames of a slow link arrive in time. With a fixed limit, the peers would recover each such instance as a no-op.
+   * How long heartbeats ask the peers not to recover an instance while the oldest frame is in transit, in ms. It
+   * doubles whenever a frame takes longer, or the peers would turn every large batch on a slow link into a no-op.
    */
   maxWaitMs = MAX_TRANSFER_MS
 }
@@ -76,8 +76,8 @@ class PeerTransfers {
 /**
  * Moves large batches between members (architecture.md, Links). They use the second connection of a link, the bulk
  * connection, so that no other instance and no heartbeat waits behind them. However often the core repeats a message,
- * its batch crosses a link once, unless the receiver reports that it lacks it. To the core, all of this is delay or
- * loss of messages.
+ * its batch crosses a link once, unless the receiver reports that it lacks it. The consensus core sees only delayed or
+ * lost messages.
  *
  * A repeated message leaves the batch out, and the receiver puts in its own copy, since the batch of an instance never
  * changes. Heartbeats list the instances that wait for a transfer, and the peers of the sender neither recover them nor
@@ -145,7 +145,7 @@ export class Transfers {
     if (!('batch' in message)) return core.receive(from, message)
     const { epoch, row, slot, batch } = message
     if (batch === null) {
-      // The report must leave before the core requests the batch, or the peer would leave the batch out again.
+      // Report a missing batch before the core requests it, or the peer would leave the batch out again.
       if ('command' in message && message.command === CommandKind.batch) this.#reportIfMissing(from, message)
       core.receive(from, message)
     } else if (!isElided(batch)) {
@@ -162,7 +162,7 @@ export class Transfers {
     }
   }
 
-  /** Handles a peer's report that it lacks a batch. A report that has crossed the batch on its way is outdated. */
+  /** Handles a peer's report that it lacks a batch. The report is ignored if the batch is still in transit. */
   onMissing(from: number, message: BatchMissing): void {
     const transfer = this.#of(from).byInstance.get(keyOf(message))
     const isCurrent = transfer === undefined ? from === message.row : this.#hasArrived(from, transfer.batchEnd)
@@ -175,9 +175,8 @@ export class Transfers {
   }
 
   /**
-   * Returns the instances whose batches are still in transit, for the heartbeat to a peer, and sends it the keys of the
-   * batches that it still lacks. On a fast link there are hardly any. Discards the transfers of instances that their
-   * receivers have committed.
+   * Returns the instances whose batches are still in transit, for the heartbeat to a peer, and sends that peer the key
+   * hashes of the batches that it still lacks. Discards the transfers of instances that their receivers have committed.
    */
   announce(to: number): InstanceId[] {
     const { core } = this.#member
@@ -194,8 +193,8 @@ export class Transfers {
           continue
         }
         if (receiver === to) this.#sendFootprint(to, transfer)
-        // A transfer to a third member counts only while that member is up. If that member has begun a recovery and
-        // then gone silent, all members that send it the batch would otherwise wait for each other.
+        // List a transfer to a member other than `to` only while its receiver is up. If the receiver began a recovery
+        // and then failed, the members that send it the batch would otherwise all wait for each other's transfers.
         const isAwaited = receiver === to || (alive && !this.#isDecided(transfer))
         const isOverdue = core.nowMs >= Math.max(startMs, peer.headSinceMs) + peer.maxWaitMs
         if (isAwaited && !isOverdue) awaited.set(key, { row, slot })

@@ -53,10 +53,10 @@ interface TurnedParts extends LongCommandListener {
 }
 
 /**
- * Runs the turns of a member. Received messages are already in the core; the batched proposals follow; the turn's
- * records become a single journal value; messages that need no sync are sent, one frame per peer; and committed
- * instances are executed within the turn's budget. Messages that wait for the journal are sent when it is durable,
- * while the next turns continue.
+ * Runs the turns of a member. A turn proposes the queued writes, and then handles the effects (the output) of the
+ * consensus core: it appends the records to the journal as one entry, sends the messages in one frame per peer, and
+ * executes the committed instances within its budget. A message that depends on a journal entry is sent in a later
+ * turn, when that entry is durable.
  */
 export class Turns {
   /** Schedules the turns that are not triggered by input. */
@@ -81,9 +81,9 @@ export class Turns {
   #turning = false
   /** When the last turn ended, in ms, if it spent its budget; otherwise null. */
   #spentMs: number | null = null
-  /** Whether a turn is scheduled for the time at which the core stops waiting briefly for the votes of a fast path. */
+  /** Whether a turn is scheduled for `core.briefMs`, when the core stops waiting for more votes on the fast path. */
   #isBrief = false
-  /** Whether a long stale read has kept execution from starting in this turn, so that it goes first in the next. */
+  /** Whether a long read of the local state has left no time for execution, which then goes first in the next turn. */
   #owesExecution = false
   /** Until when this member slows down for a peer, and the time of execution for which it has yet to rest, in ms. */
   #yieldsUntilMs = 0
@@ -122,7 +122,7 @@ export class Turns {
     this.#member.core.start(this.#member.options.journal?.last ?? 0, nowMs)
   }
 
-  /** Until `untilMs`, pauses execution for as long as each own instance took, so that a lagging peer catches up. */
+  /** Until `untilMs`, rests after executing an own instance for as long as that took, so a lagging peer catches up. */
   yieldUntil(untilMs: number): void {
     this.#yieldsUntilMs = Math.max(this.#yieldsUntilMs, untilMs)
   }
@@ -150,8 +150,8 @@ export class Turns {
   /** Called after input has reached the core. Schedules a turn if there are effects or something is due. */
   react(nowMs: number): void {
     const { core } = this.#member
-    // While the core is calm (see `Pace`), none of its instances needs a timer. Otherwise the input may have opened an
-    // instance, which cannot wait for the distant alarm of a sleeping member.
+    // The input may have opened an instance, whose timeouts cannot wait for the alarm of a sleeping member. Only while
+    // the core is calm (see `Pace`) does no instance need a timer.
     const mayBeOpen = core.calmUntilMs === 0 && this.pace.alarmMs !== null
     if (!core.hasEffects && !mayBeOpen && !core.isCheckDue(nowMs)) return this.#armForBrief(nowMs)
     if (this.#armed) return
@@ -159,7 +159,7 @@ export class Turns {
     this.#isForCore = true
   }
 
-  /** Schedules a turn for a fast-path commit that waits briefly, so that it does not wait for the next regular turn. */
+  /** Schedules an extra turn for the time at which the core stops waiting for more votes on the fast path. */
   #armForBrief(nowMs: number): void {
     const { core } = this.#member
     // A deadline that has passed is left to the regular turns: if the disk hangs, a timer for it would fire again and
@@ -242,7 +242,7 @@ export class Turns {
     }
     core.tick(nowMs)
     if (this.#isForCore && this.#onlyVotes()) return this.#armForBrief(this.#clock.now())
-    // Without a disk to wait for, journaling releases effects at once: then there is more to take.
+    // Repeat while there are effects. Without a disk, records are durable at once, which releases further messages.
     do
       if (!executor.closed) for (const part of this.#turnParts) if (part.hasWork !== false) part.turn(this.#clock.now())
     while (this.#handle())
@@ -256,8 +256,8 @@ export class Turns {
   }
 
   /**
-   * Handles the effects of a calm core without calling the parts. Returns whether they were only votes for the
-   * instances of peers, so that the rest of the turn can be skipped.
+   * Handles the effects of a calm core (see {@link Pace}) without calling the parts. Returns whether they were only
+   * votes for the instances of peers, so that the rest of the turn can be skipped.
    */
   #onlyVotes(): boolean {
     const { core, executor } = this.#member
@@ -275,9 +275,9 @@ export class Turns {
     const { records, messages, commits, rejected } = effects
     frames.add(messages)
     const repliesFirst = commits.length === 1 && this.#isLoneWrite(effects)
-    // Send before appending: a peer's disk is further away than the local one. Send before executing, too: if a command
-    // is long, the peers must execute it at the same time, instead of waiting for its Commit. Without a disk, records
-    // release further messages at once, which share the frame.
+    // Send before appending, so that the peers' disks, which take longer to reach, start to write early. Send before
+    // executing, too: if a command is long, the peers must execute it at the same time, instead of waiting for its
+    // Commit. Without a disk, append first: that releases further messages, which can share the frame.
     const sendsFirst = commits.length > 0 || (records.length > 0 ? journal.isSlow : messages.length > 0)
     if (sendsFirst && !repliesFirst) frames.send()
     journal.append(effects)
@@ -391,8 +391,9 @@ interface PaceOptions {
 
 /**
  * Schedules the timer-driven turns of a member: frequently while something is pending, and otherwise when the next
- * deadline is due, so that an idle replica uses almost no CPU. While the member sleeps, its core may be calm: writes on
- * the fast path then advance by their messages alone, and do not count as pending.
+ * deadline is due, so that an idle replica uses almost no CPU. In the second case the member is said to sleep until its
+ * alarm. Meanwhile its core may be calm, which means that its only open instances are on the fast path: they advance by
+ * messages alone, and do not count as pending.
  */
 export class Pace {
   readonly #options: PaceOptions
@@ -476,9 +477,9 @@ export class Pace {
     this.#stopTurns?.()
     this.alarmMs = dueMs
     const alarm = () => {
-      // No deadline equals 0, so `adjust` replaces this timer even if the turn is skipped and the deadline stays.
+      // `#sleepUntil` keeps the timer if the deadline equals `alarmMs`. Reset it to force a new timer.
       this.alarmMs = 0
-      // This keeps the turn from polling, because a poll follows it anyway.
+      // This keeps `adjust` from polling during the turn, because a poll follows the turn anyway.
       this.#polledMs = clock.now()
       turn()
       this.#poll()
