@@ -6,18 +6,18 @@ interface AcceptShare {
   readonly maxMs: number
 }
 
-/** The share against a replica's turns, the passes of its main loop. Pausing them delays every client and peer. */
+/** For pausing a replica's turns, the passes of its main loop. It is small, because every client and peer waits. */
 export const BEFORE_TURNS: AcceptShare = { factor: 1, maxMs: 50 }
 
-/** The share against the input of heavy connections, which are those with much work. */
+/** For pausing the input of heavy connections, which are those with much work. */
 export const BEFORE_HEAVY_INPUT: AcceptShare = { factor: 2, maxMs: 1000 }
 
 /**
- * Lets a saturated replica accept connections. A port accepts only one connection per iteration of the event loop. If
- * work filled each iteration, a health check would wait for many seconds behind a crowd. So the time of one kind of
- * work becomes a debt, and that work waits until the debt is repaid, or an iteration accepts no connection.
+ * Lets a saturated replica accept connections. A listening socket accepts only one connection per iteration of the
+ * event loop. If work filled each iteration, a health check would wait for many seconds behind a crowd. So the time of
+ * one kind of work becomes a debt, and that work waits until the debt is repaid, or an iteration accepts no connection.
  *
- * The debt is elapsed time, not estimated work, because a port spends much time on a large reply after the response.
+ * The debt is elapsed time, not estimated work, because estimates omit the time to send a large reply.
  */
 export class AcceptPriority {
   /** Whether the work must wait in this iteration. */

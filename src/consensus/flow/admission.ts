@@ -9,18 +9,18 @@ const MIN_LIMIT = 1 << 20
 const MAX_LIMIT = 64 << 20
 
 /**
- * Work is estimated from the size of commands. If their results are n times as large, the limit on work falls n times
- * faster and further. This is the largest n.
+ * Work is estimated from the size of commands. If their results are n times as large, the limit on work may fall n
+ * times as far in one step, and down to {@link MIN_LIMIT} / n. This is the largest n.
  */
 const MAX_UNDERESTIMATE = 32
 
 /** A flight is the time from the proposal of a batch to its execution. Averages give the latest this weight. */
 const FLIGHT_WEIGHT = 0.25
 
-/** Flights below this fraction of the target raise the limit; between it and the target the limit stays. */
+/** A flight shorter than this fraction of the target flight time raises the limit. One above the target lowers it. */
 const GROWS_BELOW = 0.75
 
-/** The fraction of the limit that long pipelines may fill. At half or less, they would never raise the limit. */
+/** The fraction of the limit that long pipelines may fill. It exceeds half, or the limit would never grow. */
 const PIPELINE_SHARE = 0.75
 
 /** Returns whether the peers have memory for another batch. `isIdle` says that this `Admission` has none in flight. */
@@ -32,8 +32,9 @@ export type Gate = (isIdle: boolean) => boolean
  * client has given up, so only a short flight time keeps the work useful: the limit on work in flight adapts to the
  * flight time that it causes. Queued commands are refused if they would wait too long.
  *
- * The writes of an admitted burst must all execute, but its reads are skipped once no client waits for them. A client
- * may wait for ten request timeouts, because only a tenth of a long command's duration counts as waiting time.
+ * Once admitted, all writes of a burst must execute, but its reads are skipped when no client waits for them any more.
+ * A client may wait for up to ten request timeouts, because only a tenth of the time in which a long command executes
+ * counts towards a timeout.
  */
 export class Admission {
   /** A command that has been queued for this long is refused instead of proposed, so it is certainly not applied. */
@@ -63,14 +64,14 @@ export class Admission {
   }
 
   /**
-   * The work at which a batch must be closed. It is finite only while the limit is below its usual minimum, when a
-   * batch of the usual size would far exceed it.
+   * The work at which a batch must be closed. It is finite only while the limit is below {@link MIN_LIMIT}, because a
+   * batch of the usual size would then far exceed the limit.
    */
   get maxBatchWork(): number {
     return this.#limit < MIN_LIMIT ? this.#limit : Number.POSITIVE_INFINITY
   }
 
-  /** The work that long pipelines may add to this much queued work. They leave part of the limit to short requests. */
+  /** The work that long pipelines may still queue, given `waitingWork`. Part of the limit stays for short requests. */
   pipelineRoom(waitingWork: number): number {
     return Math.min(PIPELINE_SHARE * this.#limit - this.#running, FREE_WORK) - waitingWork
   }

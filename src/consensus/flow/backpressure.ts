@@ -9,9 +9,12 @@ const PERIOD_MS = 100
 /** A measured saturation expires after this time, because a suspended or stopped member measures nothing new. */
 const VALID_MS = 2000
 
-/** Detects that a member's journal or execution does not keep up. A commit that is late on its link does not count. */
+/** Detects that a member's journal or execution does not keep up. Delays in the network do not count. */
 export class Backpressure {
-  /** The number of the last journal write as of `#journalMs`; and how many peer messages were dropped for overload. */
+  /**
+   * The number of the journal write whose sync is being timed, and when that timing began; and how many messages of
+   * peers had been dropped for overload at the last check.
+   */
   #number = 0
   #journalMs = 0
   #deferred = 0

@@ -1,13 +1,13 @@
 import { InputAge } from './input-age.ts'
 import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_WORK, WORK_PER_MS } from './work.ts'
 
-/** After this long, a waiting connection is overdue whatever its debt. The scheduler pauses for no longer either. */
+/** After this long, a waiting connection is overdue, and is served out of turn. No pause of the scheduler is longer. */
 export const MAX_WAIT_MS = 1000
 
 /** Input counts as at most this old. Otherwise a deep pipeline would always win by age (see {@link FairQueue}). */
 const MAX_AGE_MS = 1000
 
-/** Half of the work is given by debt, and half by age. This is the most by which one half may be ahead of the other. */
+/** {@link FairQueue} gives half of the work by debt, and half by age. One half may lead the other by this much. */
 const MAX_LEAD_WORK = 1000 * WORK_PER_MS
 
 /**
@@ -20,16 +20,16 @@ export type Reason = 'debt' | 'age' | 'growth' | 'overdue'
 export class Contender {
   /** Called with its next quantum, the amount of work that the connection may submit; null if it does not wait. */
   onQuantum: ((work: number) => void) | null = null
-  /** Since when it waits, in ms. */
+  /** When the connection began to wait, in ms. */
   sinceMs = 0
   /** When it last had a quantum, in ms. */
   quantumMs = Number.NEGATIVE_INFINITY
   readonly input: InputAge = new InputAge()
   /** Whether its port, the server of its protocol, refuses input that has waited for too long. */
   hasDeadline = false
-  /** Whether none of its commands has a known cost yet, so that those of other new connections predict it. */
+  /** Whether the cost of its commands is still unknown, so that it is predicted from other new connections. */
   isNewcomer = true
-  /** The predicted work of all its waiting input; and that of one command, beyond its size and the fixed cost. */
+  /** The predicted work of all its waiting input; and what one command costs beyond its size and a fixed amount. */
   inputWork = 0
   extraWork = 0
   /** The factor by which {@link inputWork} exceeds an estimate from only the size and the number of the commands. */
@@ -38,9 +38,9 @@ export class Contender {
   reason: Reason | null = null
   /** Whether its last quantum has submitted no request to the replica, because the port responded by itself. */
   isUnused = false
-  /** The work that was counted for its last quantum in advance, until that quantum submits a request. */
+  /** The work that was counted in advance for its last quantum; 0 once that quantum has submitted a request. */
   advanceWork = 0
-  /** The predicted work that it has submitted while it was heavy, and that has no response yet. */
+  /** The predicted work that it has in flight from the quanta that it got as a heavy connection. */
   heavyWork = 0
   /**
    * Virtual times. `finish` advances by all work charged to the connection, and `finishByAge` by the work that it was
@@ -67,7 +67,7 @@ export class FairQueue {
   #growthLeadWork = 0
   #isOverdueNext = false
 
-  /** Call this when a connection begins to compete. Idle time earns no credit, except that it wins a tie in debt. */
+  /** Call this when a connection begins to compete. Having been idle only lets it win a tie in debt. */
   enter(contender: Contender): void {
     contender.finish = Math.max(contender.finish, this.#now - 1)
   }
@@ -99,8 +99,8 @@ export class FairQueue {
   }
 
   /**
-   * Whether the debt and the input of a known connection add up to less than the smallest quantum, and the half of the
-   * work that is given by debt is not far ahead. Such a connection need not queue.
+   * Whether a connection need not queue. That requires that the cost of its commands is known, that its debt and its
+   * work add up to less than the smallest quantum, and that not much more work was given by debt than by age.
    */
   isModest({ isNewcomer, finish, heavyWork, inputWork }: Contender): boolean {
     return !isNewcomer && this.#leadWork > -SLICE_WORK && finish - this.#now + heavyWork + inputWork < MIN_QUANTUM_WORK
@@ -115,8 +115,9 @@ export class FairQueue {
 
   /**
    * Returns the connection with the oldest input. Ties go to the least debt from quanta by age. For `growth`, the time
-   * that input has kept arriving counts twice: a bulk loader only slows down while it waits, whereas the backlog of an
-   * application grows. An endless stream's backlog grows too, so `growth` gets only half of the work given by age.
+   * between its oldest and its newest input is added to the age. That favors an application, whose backlog grows while
+   * it waits, over a bulk loader, which just stops sending. An endless stream's backlog grows too, so `growth` gets
+   * only half of the work given by age.
    */
   #oldest(nowMs: number, reason: Reason): Contender {
     let [best] = this.waiting as Iterable<Contender> as [Contender]
@@ -130,7 +131,6 @@ export class FairQueue {
     return best
   }
 
-  /** Removes a connection whose quantum begins. */
   take(contender: Contender, nowMs: number): void {
     this.remove(contender, nowMs)
     this.#isOverdueNext = !this.#isOverdueNext
@@ -160,7 +160,6 @@ export class FairQueue {
     contender.finishByAge = Math.max(contender.finishByAge, this.#nowByAge) + work
   }
 
-  /** Charges the work of a request that has its response. */
   charge(contender: Contender, work: number): void {
     contender.finish = Math.max(contender.finish, this.#now) + work
     // Work that has kept no connection waiting leaves no debt.

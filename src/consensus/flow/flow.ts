@@ -4,8 +4,8 @@ import type { Scheduler } from './scheduler.ts'
 import { LIGHT_WORK, UNIT_NS } from './work.ts'
 
 /**
- * More requests in one iteration of the event loop make a connection heavy. They count even if they are refused, which
- * takes time but adds no work in flight.
+ * A connection with more requests than this in one iteration of the event loop is heavy (see {@link Flow}). Refused
+ * requests count too, because they take time although they add no work in flight.
  */
 const LIGHT_REQUESTS = 8
 
@@ -13,7 +13,7 @@ const LIGHT_REQUESTS = 8
 const MIN_COMMAND_BYTES = 32
 const MAX_COMMAND_BYTES = 1024
 
-/** Each cheap request divides the predicted work of the next command by this. */
+/** After a cheap request, the predicted work of the connection's next command falls by at most this factor. */
 const DECAY = 16
 
 /** Each request multiplies {@link Flow.peakWork} by this, so a peak is remembered for a few hundred requests. */
@@ -55,7 +55,7 @@ export class Flow {
     return this.#contender.extraWork
   }
 
-  /** Whether none of its commands has a known cost yet, so that those of other new connections predict it. */
+  /** Whether the cost of its commands is still unknown, so that it is predicted from other new connections. */
   get isNewcomer(): boolean {
     return this.#contender.isNewcomer
   }
@@ -77,7 +77,7 @@ export class Flow {
     this.#kind = kind
   }
 
-  /** Sets whether the port refuses input that has waited too long. `onQuantum` then gets 0 work, and no charge. */
+  /** Sets whether the port refuses input that has waited too long. {@link ask} then calls back with 0 for it. */
   setDeadline(hasDeadline: boolean): void {
     this.#contender.hasDeadline = hasDeadline
   }
@@ -85,7 +85,7 @@ export class Flow {
   /**
    * Reports input that has arrived. Call {@link ask} afterwards, even during a wait.
    *
-   * @param requests their number, if the port may respond to them at once
+   * @param requests the number of requests in the input, if the port may respond to them at once
    */
   received(bytes: number, requests = 0): void {
     this.#contender.input.receivedBytes += bytes
@@ -103,7 +103,7 @@ export class Flow {
 
   /**
    * Asks to parse and submit input of this size. Returns the work that may be submitted now; any quantum allows one
-   * command. After 0, `onQuantum` is called with the work of a later quantum. Another call keeps its queue position.
+   * command. If it returns 0, `onQuantum` is called with the work of a later quantum. A second call keeps its place.
    *
    * @param count the number of commands in the input, if it is known
    */
@@ -128,7 +128,7 @@ export class Flow {
     this.#scheduler.cancel(this.#contender)
   }
 
-  /** Adds work that the state machine has metered, in ns, to the next response. */
+  /** Notes work that the state machine has metered, in ns. It is charged with the connection's next response. */
   metered(ns: number, commands: number): void {
     this.#meteredNs += ns
     this.#meteredCommands += commands

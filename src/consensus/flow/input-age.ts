@@ -1,4 +1,4 @@
-/** Input joins the last {@link Mark} if it is at most this much younger: in ms, or as a fraction of the oldest age. */
+/** New input joins the last {@link Mark} if that is younger than 10 ms, or than an eighth of the oldest input's age. */
 const MIN_STEP_MS = 10
 const STEP_FRACTION = 1 / 8
 
@@ -13,7 +13,7 @@ interface Mark {
  * do not count. The number of marks is logarithmic in the age, and a mark is dropped once its input is parsed.
  */
 export class InputAge {
-  /** The size of all input so far. The owner adds to it. */
+  /** The size of all input that the connection has received. The caller adds to it. */
   receivedBytes = 0
   readonly #marks: Mark[] = []
   /** When the last wait ended, in ms; null during a wait. */
@@ -25,7 +25,7 @@ export class InputAge {
     while (marks.length > 0 && (marks[0] as Mark).endBytes <= this.receivedBytes - bytes) marks.shift()
   }
 
-  /** Begins or continues a wait with the last `bytes` of the input. Call it whenever more has arrived. */
+  /** Begins or continues a wait, with the last `bytes` of the input unparsed. Call it whenever more has arrived. */
   wait(bytes: number, nowMs: number): void {
     this.keep(bytes)
     if (this.#stoppedMs !== null) for (const mark of this.#marks) mark.atMs += nowMs - this.#stoppedMs

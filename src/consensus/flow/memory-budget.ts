@@ -24,7 +24,7 @@ const CHECK_MS = 500
 export type BudgetMetrics = Pick<Metrics, Extract<keyof Metrics, `budget${string}`>>
 
 export interface MemoryBudgetOptions {
-  /** The bytes for all clients together. The limit is at least three times the largest reply. */
+  /** The bytes for all clients together. A value below three times `maxReplyBytes` is raised to that. */
   readonly clientBudgetBytes: number
   /** The size up to which a reply or request is small; 64 KiB by default. The simulator lowers it. */
   readonly smallBytes?: number
@@ -39,7 +39,7 @@ export interface WriteQueue {
   readonly writeRoom: WriteRoom
 }
 
-/** A follower or a learner has no queue that could limit its clients. */
+/** For a replica that proposes no writes itself, such as a follower: no queue of writes limits its clients. */
 export const NO_QUEUE: WriteQueue = {
   pipelineRoom: { work: Number.POSITIVE_INFINITY, roundTripMs: 0, syncMs: 0 },
   writeRoom: { bytes: Number.POSITIVE_INFINITY, flightMs: 0 },
@@ -54,7 +54,7 @@ export interface BudgetClient {
   disconnect(): void
 }
 
-/** The memory for a large reply, until its port takes it. */
+/** The memory for a large reply, until the server of the client's protocol takes the reply. */
 export interface Room {
   readonly isWaiting: boolean
   /** Releases the memory, or stops waiting for it. Idempotent. */
@@ -66,7 +66,7 @@ interface Reservation {
   readonly queue: Set<Reservation>
   bytes: number
   onGranted: () => void
-  /** Whether it was already waiting when the current period of checks for stalls began. */
+  /** Whether it was already waiting when `MemoryBudget` last looked for stalled reservations. */
   isOld?: true
 }
 
@@ -76,11 +76,11 @@ export class Account {
   bytes = 0
   isClosed = false
   /**
-   * Whether the client has ended its input or is gone. It may have failed over, so its requests are refused during a
-   * change of epoch, instead of waiting.
+   * Whether the client has ended its input or is gone. It may have moved to another replica, so its requests are
+   * refused during a change of membership, instead of waiting.
    */
   hasEnded = false
-  /** Whether it ended its input so long after its last request that it has given up, rather than half-closed. */
+  /** Whether the client ended its input long after its last request. It has then given up, not just half-closed. */
   hasEndedLate = false
   /**
    * Whether the client has ended its input after a long wait, and may have written at another replica since. Its
@@ -90,12 +90,12 @@ export class Account {
   /** Null for an account of the replica itself, which cannot be disconnected, and after {@link close}. */
   client: BudgetClient | null
   /**
-   * Only for the budget: the waiting reservation of {@link reserve}, and those for replies. Only the first of the
-   * replies is in the budget's queue, so that accounts take turns.
+   * Only for {@link MemoryBudget}: the waiting reservation of {@link reserve}, and the waiting reservations for
+   * replies. Only the first of `replies` is in the budget's queue, so that accounts take turns.
    */
   wanted: Reservation | null = null
   readonly replies: Set<Reservation> = new Set()
-  /** Only for the budget: the least `pinnedBytes` of the client in the current period of checks for stalls. */
+  /** Only for {@link MemoryBudget}: the client's lowest `pinnedBytes` since the last search for stalls. */
   stuckBytes = 0
   readonly flow: Flow
   readonly #budget: MemoryBudget
@@ -176,20 +176,20 @@ export class Account {
  * Execution never waits for the budget. If reservations stall, the clients that pin the most memory, by not reading or
  * not sending, are disconnected.
  *
- * A client that sends and reads promptly pins nothing between two requests, so it stays. Each check frees about three
- * parts, so stalled uploads delay a large write by one or two request timeouts for each three parts that they have
- * declared before it. Small writes do not wait for them.
+ * A client that sends and reads promptly pins nothing between two requests, so it stays. Once per request timeout,
+ * disconnections free about three parts. So for every three parts that stalled uploads (large requests) have reserved,
+ * a later large write waits one or two request timeouts. Small writes do not wait for them.
  *
- * No disconnection frees a {@link Room}, so a request must not keep one while it waits for other memory of this budget.
- * The queues of proposals and reads have their own limits, because a request stays in them after its connection has
- * closed. The socket buffers of the kernel are not counted.
+ * Disconnecting a client does not free a {@link Room}, so a request must not keep a room while it waits for other
+ * memory of this budget. The queues of proposals and reads have their own limits, because a request stays in them after
+ * its connection has closed. The socket buffers of the kernel are not counted.
  */
 export class MemoryBudget {
   readonly scheduler: Scheduler
   readonly uploads: Uploads
   readonly limitBytes: number
   readonly maxReplyBytes: number
-  /** A reply of up to this size needs no reservation, and a request no admission. */
+  /** A reply of up to this size needs no reservation, and such a request need not be admitted by {@link uploads}. */
   readonly smallBytes: number
   /** Whether input that was read this many ms ago may have waited through a stall of the event loop. */
   readonly hasStalled: (withinMs: number) => boolean
@@ -206,7 +206,7 @@ export class MemoryBudget {
   /** The queues and accounts that have had a waiting reservation granted in the current period of {@link #check}. */
   readonly #moving = new Set<Set<Reservation> | Account>()
   #usedBytes = 0
-  /** What the connections hold when they are idle, and all that they hold. */
+  /** The memory that all connections would hold if they were idle; and that plus the bytes of their accounts. */
   #idleBytes = 0
   #connectionBytes = 0
   /**
@@ -315,7 +315,7 @@ export class MemoryBudget {
 
   /** This and the next four methods implement those of {@link Account}. */
   reserve(account: Account, bytes: number, onGranted: () => void, bodyBytes: number): boolean {
-    // The overdrawer needs no admission, because the admitted uploads may be waiting for the memory that it holds.
+    // The overdrawer bypasses `uploads`, because the uploads ahead of it may be waiting for the memory that it holds.
     if (bodyBytes > this.smallBytes && account !== this.#overdrawer) {
       const { isWaiting } = account
       if (!this.uploads.admit(account, bodyBytes, () => account.reserve(bytes, onGranted, bodyBytes) && onGranted())) {
@@ -453,7 +453,7 @@ export class MemoryBudget {
     this.#isGrantDue = true
     this.#clock.soon(() => {
       this.#isGrantDue = false
-      // The others wait for the overdrawer, so it goes first.
+      // The other accounts wait for the overdrawer's memory, so the overdrawer goes first.
       this.#grant([this.#overdrawer?.wanted ?? undefined])
       for (const queue of [this.#small, this.#large])
         for (let left = queue.size; left > 0 && this.#grant(queue);) left--
@@ -462,7 +462,7 @@ export class MemoryBudget {
     })
   }
 
-  /** A large reply may take hundreds of ms to build, so the scheduler runs this at most once per iteration. */
+  /** A large reply may take hundreds of ms to build, so the scheduler runs this at most once per loop iteration. */
   readonly #grantReply = (): void => void this.#grant(this.#replies)
 
   #grant([first]: Iterable<Reservation | undefined>): boolean {
@@ -487,8 +487,11 @@ export class MemoryBudget {
   }
 
   /**
-   * Disconnects the clients that have pinned the most throughout the period, until the others pin only one part, and do
-   * not overdraw. While the queues move, their clients are spared: they may be about to complete their requests.
+   * Disconnects the clients that have pinned the most throughout the period, until the rest pin at most one part. The
+   * overdrawer is disconnected too, unless it pins little.
+   *
+   * @param areMoving whether each stalled queue has had a reservation granted in the period. Clients that wait or have
+   *   had a grant are then spared, because they may be about to complete their requests.
    */
   #evict(areMoving: boolean): void {
     for (const account of this.#accounts) this.#add(account, 0)

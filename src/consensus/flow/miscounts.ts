@@ -1,11 +1,12 @@
-/** The code of the process warning about an account that does not add up. */
+/** The code of the process warning that {@link less} emits. */
 export const MISCOUNT = 'EPAXOS_MISCOUNT'
 
 const reported = new Set<string>()
 
 /**
- * Returns what is left of an account after a release. Releasing more than it holds is a bug, which fails every test.
- * But it is local, and a client may be able to trigger it. So a replica only warns, once, and goes on from 0.
+ * Subtracts a released amount from a counter, such as the bytes of a client; `account` names the counter. Releasing
+ * more than is held is a bug, and its warning fails any test. But the bug affects only this replica, and a client may
+ * be able to trigger it. So the replica does not stop: it warns once, and counts on from 0.
  */
 export function less(held: number, released: number, account: string): number {
   if (released >= 0 && released <= held) return held - released

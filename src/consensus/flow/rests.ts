@@ -1,15 +1,15 @@
 import type { LoopClock } from '../base/clock.ts'
 
-/** The work that a task starts is done within this many iterations of the event loop. */
+/** The work that a task causes ends within this many iterations of the event loop, which are therefore timed. */
 const EFFECT_ITERATIONS = 4
 
-/** A rest is a time in which no task runs. It follows if an iteration with the work of a task takes this long. */
+/** A rest is a time in which no task runs. A rest follows any timed iteration that takes this long. */
 const LONG_MS = 50
 const MAX_REST_MS = 1000
 
 /**
  * Tasks that may make an iteration of the event loop long, such as the start of a large reply. A write needs a dozen
- * iterations, and would be slow if all were long. So after a long iteration, the next tasks wait for twice its time.
+ * iterations, and would be slow if all were long. So the tasks after a long iteration wait twice as long as it took.
  */
 export class RestingTasks {
   readonly #clock: LoopClock

@@ -8,7 +8,7 @@ import { LIGHT_WORK, MIN_QUANTUM_WORK, SLICE_MS, SLICE_WORK, WORK_PER_MS } from 
 /** A quantum is the work that a connection may submit at once. This is its size without competitors. */
 const MAX_QUANTUM_WORK = 8 << 20
 
-/** The work in flight may fill this many disk syncs: one is being written, one waits for it, and one is prepared. */
+/** Work for this many disk syncs may be in flight: one part is being synced, one waits, and one is being prepared. */
 const SYNC_FACTOR = 3
 
 /**
@@ -19,9 +19,9 @@ const MAX_DEFERRED_MS = 2000
 export const OVERDUE = 'the request has waited too long for its turn'
 
 export interface PipelineRoom {
-  /** The work that the queue of writes can take without delay. It counts only the size and number of commands. */
+  /** The work that the queue of writes can take without delay, estimated from the size and number of commands. */
   readonly work: number
-  /** The parts of the time from proposal to execution that the network takes across regions, and that disks take. */
+  /** Of the time from proposal to execution: the round trip between regions (0 on a LAN), and the disk syncs. */
   readonly roundTripMs: number
   readonly syncMs: number
 }
@@ -29,12 +29,13 @@ export interface PipelineRoom {
 /**
  * Decides whose input is parsed next, for all client protocols. A light connection, which has little work, is served at
  * once. Heavy connections wait in the {@link FairQueue} with their input unparsed. Each gets a quantum, an amount of
- * work that it may submit, and the quanta of one iteration of the event loop form a slice. Heavy connections have only
- * a window of work in flight together, so that the later queues, which serve in order of arrival, stay short.
+ * work that it may submit, and the quanta of one iteration of the event loop form a slice. The work that all heavy
+ * connections have in flight is limited to a window, so that the replica's other queues, which serve in order of
+ * arrival, stay short.
  *
  * A connection is charged for work, not for time, so a garbage collection is charged to no client. Replies, pushes,
- * commands that have begun, logins and health checks need no quantum. Input that has waited never runs after an outage,
- * or after its client has left.
+ * commands that have begun, logins and health checks need no quantum. Input that has waited is dropped if the replica
+ * has had an outage meanwhile, or if the client has left.
  *
  * The scheduler does not prevent these delays:
  *
@@ -42,41 +43,41 @@ export interface PipelineRoom {
  * - A small request waits until each of the other light connections has been served once.
  * - The first requests of many new connections have no known cost, and are all admitted. Their reads can make the
  *   replica lag. A new connection that is taken for heavy waits behind the new ones before it.
- * - After an expensive command, a pipeline goes in small groups until its first response. Beside bulk loaders, that
- *   command can delay the next ones of its connection by a second.
+ * - After an expensive command, a pipeline goes in small groups until its first response. While other clients load data
+ *   in bulk, the expensive command can delay the next commands of its connection by a second.
  * - Unparsed input has no keys yet, so pipelines on contended keys slow down those on other keys.
- * - A client sheds its debt by reconnecting. The library does that after 800 ms of silence.
- * - Beside an endless stream, a connection that many callers share has a latency of up to about a second. One that
- *   sends batches waits twice as long, and falls behind beside many loaders.
+ * - Reconnecting clears a client's past charges. The client library reconnects after 800 ms of silence.
+ * - While another client sends without pause, a connection that many callers share has a latency of up to about a
+ *   second. If that connection sends batches, it waits twice as long, and many bulk loaders make it fall behind.
  * - An HTTP request takes one quantum whatever its work, and Node parses all requests of a chunk before their quanta.
- * - Queries and watches are not metered, and are charged only for the size of their results.
+ * - The work of listings, scans and watches is not measured. They are charged only for the size of their results.
  */
 export class Scheduler {
   readonly room: () => PipelineRoom
   readonly scarcity: Scarcity
   /** These tasks run at the start of a slice, before any quantum, because each serves a whole queue of clients. */
   readonly first: RestingTasks
-  /** What the first commands of recent connections cost beyond their size, by kind. It predicts new connections. */
+  /** What a new connection's commands are predicted to cost beyond their size, by kind, such as an HTTP route. */
   readonly newcomerWork: Map<string, number> = new Map()
   /** The part of {@link heavyWork} that consists of reads, which wait for no disk. Callers keep it up to date. */
   readWork = 0
   /**
-   * The quantum of a light connection. Its input may hold more commands than its size suggests, and is then best kept
-   * in one group. Once such groups add up to the work of a slice, this shrinks for the rest of the iteration. Only this
-   * class changes it.
+   * The quantum of a light connection. Its input may hold more commands than its size suggests, and they are best
+   * submitted as one request. Once such underestimated requests add up to the work of a slice, this quantum shrinks
+   * until the next slice. Only this class changes it.
    */
   lightQuantumWork: number = MIN_QUANTUM_WORK
   readonly #clock: LoopClock
   readonly #queue = new FairQueue()
   readonly #accepts: AcceptPriority
-  /** The predicted work that heavy connections have in flight, and that light ones have submitted since a quantum. */
+  /** The predicted work that heavy connections have in flight; and that of light ones since the last quantum. */
   #heavyWork = 0
   #lightWork = 0
   /** The work of the quanta since the last slice began. */
   #spentWork = 0
   /** The work of the requests that were taken for light but were not, since the last slice began. */
   #misjudgedWork = 0
-  /** When the last slice began; and the time and the idle time at the last quantum. All are in ms. */
+  /** When the last slice began, when the last quantum began, and the event loop's total idle time then, in ms. */
   #sliceMs = 0
   #quantumMs = 0
   #quantumIdleMs = 0
@@ -114,8 +115,8 @@ export class Scheduler {
   }
 
   /**
-   * Returns the work that a heavy connection with this much input may submit now. After 0, the connection is in the
-   * queue, and `onQuantum` is called with the work of a later quantum.
+   * Returns the work that a heavy connection with this much input may submit now. If it returns 0, the connection is in
+   * the queue, and `onQuantum` is called with the work of a later quantum.
    */
   ask(contender: Contender, bytes: number, onQuantum: (work: number) => void): number {
     if (contender.onQuantum === null) {
@@ -158,7 +159,7 @@ export class Scheduler {
   }
 
   /**
-   * Charges the work of a request that has its response, and of which `heavyWork` was counted as in flight.
+   * Charges a request's actual work at its response. `heavyWork` is the value that {@link submitted} got for it.
    *
    * @param reason why the connection got the quantum in which it submitted the request
    */
@@ -185,7 +186,10 @@ export class Scheduler {
     return isStalled || this.#heavyWork - ownWork < windowWork + spareWork
   }
 
-  /** Whether the work in flight does not keep the replica busy: it has had a slice to spare since the last quantum. */
+  /**
+   * Whether the heavy work in flight fails to keep the replica busy: since the last quantum, the replica was idle or
+   * served light connections for the time of a slice.
+   */
   get #isStalled(): boolean {
     return this.#idleMs - this.#quantumIdleMs + this.#lightWork / WORK_PER_MS >= SLICE_MS
   }
@@ -208,7 +212,7 @@ export class Scheduler {
     return this.#spend(contender, reason, work)
   }
 
-  /** Counts a quantum against the slice, and returns its work. Only {@link #grant} also resets `#isStalled`. */
+  /** Counts a quantum against the slice, and returns its work. */
   #spend(contender: Contender, reason: Reason | null, work: number): number {
     const spentWork = Math.min(contender.inputWork, Math.max(work, contender.extraWork))
     this.#spentWork += spentWork
@@ -251,8 +255,8 @@ export class Scheduler {
   }
 
   /**
-   * Lets the ports refuse input that has waited for too long, outside any quantum. If refusals needed quanta, they
-   * would be as slow as the requests, and the queue of a crowd would never shrink.
+   * Lets the protocol servers refuse input that has waited for too long, outside any quantum. If refusals needed
+   * quanta, they would be as slow as the requests, and the queue of a crowd would never shrink.
    */
   #refuseLate(startMs: number): void {
     for (const contender of this.#queue.waiting) {
@@ -272,7 +276,7 @@ export class Scheduler {
       const [next, reason] = this.#queue.next(startMs)
       if (this.#fits(next, isStalled)) this.#runQuantum(next, reason, MAX_QUANTUM_WORK)
       else {
-        // A port may learn that a client has left only by replying to it. So although the window is full, the overdue
+        // A server may learn that a client has left only by replying to it. So although the window is full, the overdue
         // connections run one command each.
         const overdue = isForced ? this.#queue.overdue(startMs) : undefined
         if (overdue === undefined) return false

@@ -1,15 +1,16 @@
 /** The weight of the latest flight in the average. A flight is the time from a batch's proposal to its execution. */
 const WEIGHT = 1 / 32
 
-/** With a window of the right size, the event loop is idle for about this fraction of the time of the syncs. */
+/** If the work in flight is limited to the right amount, the event loop idles for about this fraction of a sync. */
 const IDLE_FRACTION = 1 / 2
 
 const MAX_SYNC_MS = 30
 
 /**
- * Estimates the part of a flight that the disks of a quorum take, to size the window of work in flight. Under load, the
- * duration of a flight or of a sync mostly shows the queues, so a window that followed it would grow without end. The
- * event loop's idle time during a flight falls when the window grows, and is 0 if a larger window would only add delay.
+ * Estimates the part of a flight that the disk syncs of a quorum take. The estimate sizes the window, which is the
+ * limit on work in flight. Under load, flights and syncs take long mostly because of queues, so a window that followed
+ * their duration would grow without end. The estimate therefore uses the event loop's idle time during a flight, which
+ * falls as the window grows, and is 0 once a larger window would only add delay.
  *
  * Peers that are short of CPU time look like slow disks, and enlarge the window too.
  */

@@ -1,31 +1,31 @@
 import type { LoopClock } from '../base/clock.ts'
 import { less } from './miscounts.ts'
 
-/** An upload is a large request. One is admitted this often even without room, so small writes cannot starve them. */
+/** Even while the queue of writes is full, one request is admitted this often, so small writes cannot starve it. */
 const MAX_GAP_MS = 500
 
-/** The iterations of the event loop that a prompt upload may need, because a new socket buffers only part of it. */
+/** The event loop may need this many iterations to read a body that is sent at once: a new socket buffers little. */
 const READ_ITERATIONS = 16
 
 /**
- * The bytes that the queue of writes can take without refusing any; and the time from proposal to execution, after
- * which the queue can take as many bytes again.
+ * `bytes` is what the replica's queue of writes can take without refusing a write. `flightMs` is the time from the
+ * proposal of a write to its execution, after which the queue can take as many bytes again.
  */
 export interface WriteRoom {
   readonly bytes: number
   readonly flightMs: number
 }
 
-/** A client, which may wait for memory after its admission. */
+/** A client. `isWaiting` is true while the replica keeps it waiting, as for the memory to read its body. */
 interface Uploader {
   readonly isWaiting: boolean
 }
 
 /**
- * Admits large requests, in order of arrival, before their bodies are read. Reading one costs nearly as much as
- * executing it, so a replica that refused them afterwards would spend its time on refusals.
+ * Admits uploads, which are large requests, in order of arrival and before their bodies are read. Reading a body costs
+ * nearly as much as executing it, so a replica that refused them afterwards would spend its time on refusals.
  *
- * An admitted request can still be refused, if many slow ones complete together or small writes fill the queue.
+ * An admitted request can still be refused, if many slow uploads complete together or small writes fill the queue.
  */
 export class Uploads {
   /** The size of the admitted bodies that are about to reach the queue of writes. */
@@ -55,9 +55,9 @@ export class Uploads {
     this.#admitted.set(client, upload)
     this.#admittedMs = nowMs
     this.bytes += bytes
-    // A slow upload counts against the room only for `flightMs`. Even so, uploads start no faster than the queue takes
-    // them. `flightMs` passes in steps, each in its own iteration of the event loop, so that a busy replica does not
-    // take prompt uploads for slow ones.
+    // A slow client must not block the others, so its body counts in `bytes` only for about `flightMs`, at most
+    // `MAX_GAP_MS`. That time passes in steps, one per iteration of the event loop, so that a busy replica does not
+    // take a prompt client for a slow one. The steps start again while the replica keeps the client waiting.
     const stepMs = Math.min(room.flightMs + 10, MAX_GAP_MS) / READ_ITERATIONS
     const wait = (steps: number): void => {
       if (steps === 0 || upload.bytes === 0) this.#release(upload)
@@ -76,7 +76,7 @@ export class Uploads {
     }
   }
 
-  /** Ends the client's upload, if it has one. Even a refused upload counts until the event loop's next iteration. */
+  /** Ends the client's upload, if any. Its size counts in {@link bytes} until the event loop's next iteration. */
   end(client: Uploader): void {
     const upload = this.#admitted.get(client)
     if (upload !== undefined) this.#clock.soon(() => this.#release(upload))

@@ -37,17 +37,16 @@ export class ChangeWait {
   /**
    * Whether the requests in flight are being handed over to the next epoch. No later request may overtake them.
    *
-   * Meanwhile only the request timeout ends a write. So if the replica loses its quorum during a change, it gives up
-   * these writes only after that timeout.
+   * During the handover, these requests fail only by their timeout, even if the replica loses its quorum.
    */
   isCarrying = false
-  /** When the last change began, in ms; minus infinity once it has expired or was ended. */
+  /** When the last change began, in ms; minus infinity after {@link OUTAGE_SILENCE_MS}, or after {@link end}. */
   sinceMs: number = Number.NEGATIVE_INFINITY
   readonly #options: ChangeWaitOptions
   #limitMs: number
   #waiters: Waiter[] = []
   #isWakeDue = false
-  /** The functions that cancel the timer and the turn listener, which exist only while a client waits. */
+  /** The functions that cancel what {@link wait} has started: its timer, and its listener on the main loop. */
   #stops: (() => void)[] = []
 
   constructor(options: ChangeWaitOptions) {
@@ -91,8 +90,8 @@ export class ChangeWait {
   }
 
   /**
-   * Calls `resume` once, in a later turn: with null when the change is over, or with the reason for a refusal if the
-   * replica is not ready then, the change has lasted `limitMs`, or the client has left.
+   * Calls `resume` once, later: with null when the change is over, or with the reason for a refusal if the replica is
+   * not ready then, the change has lasted `limitMs`, or the client has left.
    */
   wait(resume: Resume, account?: Account, limitMs = this.#limitMs): void {
     this.#waiters.push({ resume, account, untilMs: this.sinceMs + limitMs })
@@ -101,7 +100,7 @@ export class ChangeWait {
     this.#stops = [clock.every(CHECK_MS, this.#wakeSoon), listeners.turn.add(() => this.isChanging || this.#wakeSoon())]
   }
 
-  /** Waiters are resumed after the pending I/O: outside the current turn, once the servers know who has just left. */
+  /** Resumes the waiters only after the pending I/O, so that the servers know which clients have just left. */
   readonly #wakeSoon = (): void => {
     if (this.#isWakeDue || this.#waiters.length === 0) return
     this.#isWakeDue = true
@@ -120,7 +119,7 @@ export class ChangeWait {
       else resume(node.notReady)
     }
     if (this.#waiters.length === 0) for (const stop of this.#stops.splice(0)) stop()
-    // Responses are flushed after each turn, a pass of the member's main loop. Between two epochs no turn runs.
+    // This flushes the responses. Usually the member's main loop does that, but it does not run between two epochs.
     listeners.turn.emit()
   }
 }

@@ -74,7 +74,7 @@ interface Availability {
 
 /**
  * The single entry point of client requests into a replica, across all its epochs. A request is refused here, waits for
- * a change of epoch, or is passed to the parts of the current epoch. The response returns in this order:
+ * a change of epoch, or is passed to the parts of the current epoch. A response passes these stages:
  * - An instance of this replica executes, or the core reports that a read may bypass the log.
  * - A turn, one pass of the main loop, produces the response. If the epoch ends first, the next epoch takes over.
  * - The response is counted for the metrics.
@@ -136,7 +136,7 @@ export class ClientRequests extends RequestEntry {
     const reason = this.#whyNot(isWatching ? 'linearizable' : consistency)
     if (this.#change.sinceMs > Number.NEGATIVE_INFINITY && this.#change.holds(requester.account)) {
       if (mayWait(mode, requester, isWatching)) return this.#hold(Uint8Array.from(group), mode, counted, min, requester)
-      // The library would fail over if its ping, an empty stale read, were refused or delayed.
+      // The client library would fail over if its ping, an empty stale read, were refused or delayed.
       if (mode === 'stale' && Buffer.compare(group, PING) === 0) return counted(PONG)
     }
     // The replica's own writes, such as returning a popped element whose client has left, must not wait until the
@@ -164,7 +164,7 @@ export class ClientRequests extends RequestEntry {
     serving.arm()
   }
 
-  /** Admits the group again after the change of epoch. Its port has counted it against the memory budget. */
+  /** Admits the group again after the change of epoch. The port already counts its bytes in the memory budget. */
   #hold(copy: Uint8Array, mode: ReadMode, respond: Respond, min: string, requester: Requester): void {
     const held = { sinceMs: this.#clock.now(), ...requester }
     this.#change.wait((refusal) => {

@@ -33,7 +33,7 @@ export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
   readonly listings: ListingExpiries
   readonly proposals: Pick<Proposals, 'submit'>
   readonly freshness: Pick<Freshness, 'ageMs' | 'ask' | 'want'>
-  /** Decodes a read token. Instances that are missing here arrive without being requested, or the read times out. */
+  /** Decodes a read token into the slots to await. The read does not fetch missing instances, and may time out. */
   slotsOf(token: string): Vector
   /** On a follower, which has no `core`: sends a group, the commands of one request, to a member. */
   readonly forward?: (group: Uint8Array, mode: NamedMode, respond: Respond, requester: Requester) => void
@@ -42,9 +42,9 @@ export interface ReadRoutesParts extends ReadsParts, StaleReadsParts {
 /**
  * Chooses how a member or a follower serves an admitted group. A key is due if its expiry time has passed, but no
  * command has removed it yet. The group takes the first way that its mode allows:
- * - **Local:** at once from the state, or once it has the writes that a read token names. A mode that bounds the age
- *   needs a state within its bound, and no due key.
- * - **Quorum:** after asking the peers for the latest writes. A follower leaves this way and the next to a member.
+ * - **Local:** at once from the state, or once it has the writes that a read token names. If the mode bounds the
+ *   staleness, the state must be within that bound, and no key of the group may be due.
+ * - **Quorum:** after asking the peers for the latest writes. For Quorum and Log, a follower forwards to a member.
  * - **Log:** as a write, behind the commands that expire its due keys.
  *
  * A read that has waited goes to the log after all if a key has become due, or if it reads several keys of which one
@@ -121,10 +121,11 @@ export class ReadRoutes {
         return true
       }
       const isReady = this.#member.notReady === null
-      // If the group needs the time while that is unknown, a ready replica makes it a linearizable read, which waits.
+      // The group may need the cluster's agreed time while that time is unknown. A ready replica then makes it a
+      // linearizable read, which waits for the time.
       if (isReady && expiries.stampTime() === null && asksForTime(group, machine)) return false
-      // A group of several reads is served, and only its reads of due keys are sent again. A single read or a pipeline
-      // is checked as a whole instead: the reads of a pipeline would wait for the due one anyway.
+      // Among several reads, only those of due keys are left out, and the client sends them again. But a single read or
+      // an ordered pipeline is declined as a whole: its later reads would have to wait for the due key anyway.
       const isWhole = readU32(group, GROUP_COUNT_AT) === 1 || (isReady && requester.isOrdered === true)
       if (isWhole && expiries.mayBeDue(group)) return false
       this.staleReads.submit(group, respond, requester, false)
@@ -143,7 +144,7 @@ export class ReadRoutes {
     return (this.#member.freshness.ageMs ?? Number.POSITIVE_INFINITY) <= maxAgeMs
   }
 
-  /** Proposes a group that has waited to be read outside the log. It keeps its deadline. */
+  /** Proposes a waiting group that cannot be read outside the log after all. The group keeps its deadline. */
   #toLog({ bytes, sinceMs, respond, requester }: ReadGroup): void {
     const { proposals } = this.#member
     const { clock, requestTimeoutMs } = this.#member.options

@@ -8,15 +8,16 @@ import { ANY_REQUESTER, type ReadMode, type Requester, type Respond } from '../b
 import { withRepeats } from './reads/repeats.ts'
 
 /**
- * Where a member or a follower takes a request. It charges the work to the client and counts the response. A read with
- * a staleness bound is served from the local state, or else becomes a linearizable one.
+ * The entry point of requests into a member or a follower. A request is a group of commands. This class charges its
+ * work to the client, and counts its response for the metrics. A read with a staleness bound is served from the local
+ * state, or else becomes a linearizable one.
  */
 export abstract class RequestEntry {
   readonly responses = new ResponseMetrics()
   /** Whether a read that has found expired entries may ask to be repeated through the log. */
   protected repeatsReads = false
 
-  /** Takes a request, and calls `respond` once. A write has the mode `log`. `min` is the token of a `min` read. */
+  /** Calls `respond` once. A write has the mode `log`. In the mode `min`, `min` names the writes to wait for. */
   route(group: Uint8Array, mode: ReadMode, respond: Respond, min = '', requester = ANY_REQUESTER): void {
     const isWatching = isWatch(group)
     // A watch costs nothing while it waits, so it is charged only for its results.
@@ -50,7 +51,6 @@ export abstract class RequestEntry {
   ): void
 }
 
-/** Counts responses by outcome, and measures the latency of those that are done. */
 class ResponseMetrics {
   readonly #durations = new DurationHistogram()
   #done = 0

@@ -35,16 +35,17 @@ export interface SweeperParts extends Pick<MemberParts, 'notReady'> {
 }
 
 /**
- * A sweep is a command that frees what the sessions of an older generation hold, and begins a new generation. This is
- * the interval between sweeps while sessions are not full. Each sweep interferes with all commands.
+ * A client session retains results, so that a retried request is not applied twice. A sweep is a command that begins a
+ * new generation, and frees what the sessions of older generations hold. Each sweep interferes with all commands, so
+ * sweeps are at least this far apart unless the sessions are nearly out of space (full).
  */
 const GENERATION_MS = 5000
 
-/** Whether the sessions of one kind need a sweep. The kinds are sessions named by a replica, and by their client. */
+/** Whether the sessions of one kind need a sweep. A replica names `opened` sessions, and a client `chosen` ones. */
 class SweepTrigger {
   /** The minimum usage since the last sweep. */
   #min: SessionUsage = { bytes: 0, numbers: 0, sessions: 0 }
-  /** Whether the sessions were full after the last sweep; and after both of the last two, which makes sweeps futile. */
+  /** Whether the last sweep left the sessions full; and whether the last two did, so that sweeping early is futile. */
   #stayedFull = false
   #isFutile = false
 
@@ -160,7 +161,7 @@ export class Sweeper implements TurnPart {
       this.#tickMs = nowMs
     }
     if (this.#claiming || nowMs - this.#tickMs < sessionTtlMs / TTL_TICKS) return
-    // From this format on, a name that a client has chosen stays open when its session expires.
+    // From this format on, an expired session that its client has named is kept, so its requests never apply again.
     const keepsNames = clusterVersion.format >= 17
     if (!sessions.canAge(keepsNames) || sessions.hasClaimed(core.id, epoch)) return
     this.#claiming = true

@@ -3,8 +3,9 @@ import type { MemberParts, PartOptions, TurnPart } from '../../base/turn-part.ts
 import type { OwnedRead } from './read-groups.ts'
 
 /**
- * A check is a quorum read that shows how fresh the state is. These are the minimum intervals between checks: while
- * nothing asks for the age, while something does, and for the tightest staleness bound.
+ * A check is a quorum read that shows how fresh the state is. Checks start `IDLE_MS` apart by default, and `ASKED_MS`
+ * apart while the age of the state is being requested. A read with a staleness bound can shorten the interval to
+ * `MIN_INTERVAL_MS`.
  */
 const IDLE_MS = 900
 const ASKED_MS = 100
@@ -22,8 +23,8 @@ const MAX_CHECKS = 32
 /**
  * A quorum read of all keys. When it finishes, every write acknowledged before it started has executed here.
  *
- * This is a class so that all instances share one shape. An object literal with a getter has a new shape each time,
- * which made V8 deoptimize the replica's whole main loop, which calls {@link finished}.
+ * This is a class so that all instances share one shape. An object literal with a getter has a new shape each time, so
+ * V8 would deoptimize the caller of {@link finished}: the replica's whole main loop.
  */
 export class ReadOfAll implements OwnedRead {
   readonly lo = 0
@@ -57,7 +58,7 @@ interface FreshnessParts extends MemberParts {
  * peer.
  */
 export class Freshness implements TurnPart {
-  /** Unless the age is being requested, a check waits for a round of heartbeats, and shares its frames. */
+  /** Unless the age is being requested, a check waits for the next heartbeats, and is sent together with them. */
   dueMs: number | undefined
   readonly #member: FreshnessParts
   readonly #elapsed: () => number
@@ -104,7 +105,7 @@ export class Freshness implements TurnPart {
     this.#member.arm()
   }
 
-  /** Makes one check begin as soon as it would for the tightest staleness bound. */
+  /** Makes the next check begin as early as {@link MIN_INTERVAL_MS} allows. */
   hurry(): void {
     this.#isHurried = true
     this.#plan(this.#member.options.clock.now())
@@ -144,7 +145,7 @@ export class Freshness implements TurnPart {
     core.read([check])
   }
 
-  /** Cancels the running checks, because earlier responses of peers are no longer valid. */
+  /** Cancels the running checks. Call it when earlier responses of peers are outdated. */
   abandon(): void {
     for (const check of this.#running) check.wanted = false
     this.#running.clear()

@@ -2,8 +2,8 @@ import type { Vector } from '../../../../core/engine/engine.ts'
 import type { CoreHandle, ExecutedView } from '../../../../core/protocol/handle.ts'
 
 /**
- * The bounds of the period for which a written key stays hot, in ms. A longer period gains nothing, because older
- * writes have left the conflict index.
+ * The bounds of the period for which a written key stays hot, in ms. A longer period gains nothing, because the
+ * consensus core no longer remembers the keys of older writes.
  */
 const MIN_PERIOD_MS = 15
 const MAX_PERIOD_MS = 1000
@@ -21,7 +21,7 @@ const SUCCESSES_PER_FAILURE = 4
 const SKIPS_PER_FAILURE = 256
 
 /**
- * The bound of the balance of failures, in both directions. One write fails all attempts in flight, so the bound must
+ * The bound of `HotKeys.#failures`, above and below 0. One write makes all attempts in flight fail, so the bound must
  * exceed their number.
  */
 const MAX_FAILURES = 1024
@@ -33,10 +33,10 @@ const MAX_FAILURES = 1024
  */
 export class HotKeys {
   readonly #core: Pick<CoreHandle, 'unexecutedWriters'> & { readonly executed: Pick<ExecutedView, 'vector'> }
-  /** The balance of failed attempts. Each one above 0 doubles the period. */
+  /** The failed attempts, less those that successes and skips have made up for. Each above 0 doubles the period. */
   #failures = 0
   #periodMs = MIN_PERIOD_MS
-  /** The executed slot of each row when the previous and the current period began, and when the current one began. */
+  /** How far each replica's instances had executed when the previous and the current period began. */
   #previous: Vector = []
   #current: Vector = []
   #sinceMs = Number.NEGATIVE_INFINITY

@@ -31,18 +31,18 @@ interface ReadinessParts extends MemberParts {
 /**
  * Decides whether a replica may serve clients. It must be connected to a quorum, and its own instances from before the
  * restart must be committed. Then it does a quorum read of all keys, so that all acknowledged writes have executed
- * here, and a trial write, which needs its journal and a quorum. Neither is a barrier, which interferes with all
- * commands: that would stall the whole cluster while this replica has a slow disk or a slow network.
+ * here, and a trial write, which needs its journal and a quorum. Neither is a barrier, a command that interferes with
+ * all others, because a barrier would stall the whole cluster while this replica has a slow disk or a slow network.
  *
  * In a new cluster, the trial write carries the random key of the machine's hash tables, and is a barrier. So a ready
  * replica has executed the key, and every command that it proposes follows the key on all replicas.
  *
- * A replica that was ready, and has closed the previous epoch itself, has missed nothing of it. It is presumed ready as
- * soon as it has a quorum, while the check runs.
+ * A replica that was ready in the previous epoch (membership), and has executed that epoch to its end, has missed no
+ * write. It is presumed ready as soon as it has a quorum, while the check runs.
  */
 export class Readiness implements TurnPart {
   readonly #member: ReadinessParts
-  /** The last own slot that was found in the journal. */
+  /** The slot of this replica's last own instance from before the restart, according to its journal. */
   #slot = 0
   #stage: 'begins' | 'reads' | 'waits' | 'writes' | 'done' = 'begins'
   /** When this replica stops waiting for another member to propose the hash key, in ms. */
@@ -72,7 +72,7 @@ export class Readiness implements TurnPart {
     this.#presumedUntilMs = Number.NEGATIVE_INFINITY
   }
 
-  /** Cancels the running read, because earlier responses of peers are no longer valid. */
+  /** Cancels the quorum read, so that the check starts again. Call it when earlier responses of peers are outdated. */
   abandon(): void {
     if (this.#stage !== 'reads' && this.#stage !== 'waits') return
     if (this.#read !== null) this.#read.wanted = false

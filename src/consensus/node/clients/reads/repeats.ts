@@ -8,9 +8,10 @@ const MAX_REPEATS = 16
 type Submit = (group: Uint8Array, respond: Respond, requester: Requester) => void
 
 /**
- * Wraps the callback of a group (request) of reads. A read that has found expired entries has the status `crowded`, and
- * as its result a command that repeats it through the log. If the read is alone in its group, that command is
- * submitted. Otherwise the client gets only the status, and so sends the read again, alone.
+ * Wraps the callback of a group (request) of reads. The status `crowded` tells a client to send a read again. A read
+ * that has found expired entries has that status, and its result is a command that repeats the read through the log. If
+ * the read is alone in its group, that command is submitted. Otherwise the client gets only the status, and so sends
+ * the read again, alone.
  */
 export function withRepeats(respond: Respond, requester: Requester, submit: Submit, left = MAX_REPEATS): Respond {
   return (response) => {
@@ -21,8 +22,8 @@ export function withRepeats(respond: Respond, requester: Requester, submit: Subm
     if (!isRepeated) return respond(response)
     const crowded = { outcome: 'done', results: withoutCommands(response.results) } as const
     if (reader.count > 1 || left === 0) return respond(crowded)
-    // In an ordered stream, the read has used up its request number. So a refusal of the repeat is reported as
-    // `crowded`: after a refusal, the client would give that number to another command.
+    // A stream numbers the requests of a client to keep them in order, and the read has used up its number. After a
+    // refusal, the client would reuse that number for another command, so a refused repeat is reported as `crowded`.
     const onResponse: Respond = (next) => respond(next.outcome === 'done' || !requester.stream ? next : crowded)
     let group: Uint8Array
     try {

@@ -61,7 +61,7 @@ export class StaleReads implements TurnPart {
   submit(bytes: Uint8Array, respond: Respond, requester = ANY_REQUESTER, mayLag = true): void {
     const budget = this.#budget
     const { clock } = this.#member.options
-    // The time since the last turn with stale reads was not spent on them.
+    // The budget includes elapsed time. It starts again after a pause, which was not spent on stale reads.
     if (!this.hasWork && !budget.spent) budget.renew()
     this.hasWork = true
     if (this.#waiting.groups.size === 0 && !budget.spent)
@@ -102,7 +102,7 @@ export class StaleReads implements TurnPart {
     budget.resume()
     this.#applied.work = 0
     try {
-      // This comes first: the group of a client may be malformed, or write.
+      // The check comes first, because a client's group may be malformed, or may contain a write.
       this.#checkGroup(read.bytes)
       const latestMs = read.mayLag ? 0 : expiries.latestMs()
       const due = latestMs > 0 && this.#reader.count > 1 ? expiries.dueIn(read.bytes, latestMs) : null

@@ -7,23 +7,23 @@ export const TOLERANCE_MS = 200
 
 /**
  * The maximum error of the agreed time relative to the median of all clocks. So two members differ by at most twice
- * this; the remainder up to 200 ms, the bound on which locks with a TTL rely, covers measurement errors.
+ * this. Locks with a TTL rely on a difference of at most 200 ms, which leaves 40 ms for measurement errors.
  */
 const MAX_ERROR_MS = 80
 
 /**
- * Clocks that are not being corrected drift apart by at most this fraction of the time: 500 ppm each. Whatever they
- * move beyond that is measured (see {@link Baseline}): chrony slews a clock by up to 8.3 %.
+ * Clocks that are not being corrected drift apart by at most this fraction of the time: 500 ppm each. A time daemon may
+ * move a clock faster (chrony slews it by up to 8.3 %), so {@link Baseline} measures such movement.
  */
 const DRIFT = 0.001
 
 /** The fastest slew that the error bounds allow for, as a fraction of the time. */
 const MAX_SLEW = 0.1
 
-/** Older measurements are ignored. */
+/** A measurement of a peer's clock is ignored once it is older than this. */
 const FRESH_MS = 1000
 
-/** After a clock jump, the clocks must agree for this long: longer than any earlier measurement stays valid. */
+/** After a clock jump, the clocks must agree for this long, so that all measurements from before it have expired. */
 const SETTLE_MS = 1500
 
 /**
@@ -43,12 +43,12 @@ const MEASURE_MS = 50
 const LOG_AFTER_MS = 1000
 
 /**
- * A timestamp is wrong by half the difference between the two one-way delays, which cannot be measured. With a longer
- * round trip, that could exceed the tolerance on which locks rely.
+ * A heartbeat whose round trip exceeds this is ignored. Its timestamp is wrong by half the difference between the two
+ * one-way delays, which cannot be measured, and which could then exceed {@link TOLERANCE_MS}.
  */
 const MAX_TRIP_MS = 2 * TOLERANCE_MS
 
-/** A peer is distant if all its round trips were too long for this time. A few are normal after a silence. */
+/** A peer is distant if all its round trips exceed {@link MAX_TRIP_MS} for this long. After a silence, a few may. */
 const DISTANT_AFTER_MS = 2000
 
 const NO_TIME = 'no agreed time (median of member clocks); cannot set TTLs or expire keys'
@@ -73,8 +73,9 @@ interface ClockSample {
 }
 
 /**
- * The offset of a wall clock from the local monotonic clock, as far as its movement has been accounted for. Comparing
- * each measurement with the previous one would mistake a steady slew for noise, however far it gets.
+ * Detects that a wall clock is being set or slewed. It keeps the clock's offset from the local monotonic clock, and
+ * follows only drift and the movements that it has reported. Comparing each measurement with the previous one would
+ * mistake a steady slew for noise, however far it gets.
  */
 class Baseline {
   #offsetMs: number | null = null
@@ -129,11 +130,11 @@ export class AgreedTime {
   /** The candidate offset after a contradiction, and since when the clocks have agreed on it. */
   #next: { readonly aheadMs: number; readonly sinceMs: number } | null = null
   #wasContradicted = false
-  /** The error bound, as a time: the agreed time is as accurate as if it had been exact then, and had drifted since. */
+  /** Encodes the error bound of the agreed time: at the monotonic time t, that bound is `DRIFT * (t - #exactMs)`. */
   #exactMs = Number.NEGATIVE_INFINITY
   /** When a clock was last seen to move beyond {@link DRIFT}. */
   #movedAtMs = Number.NEGATIVE_INFINITY
-  /** The possible error of the oldest measurement in use, if the local clock is the one that has moved since. */
+  /** How far a slew of the local clock may have distorted the oldest sample in use; 0 if no clock has moved since. */
   #staleMs = 0
   /** Why the time was not known at the last measurement; null if it was known. */
   #reason: string | null = TOO_FEW
@@ -263,7 +264,7 @@ export class AgreedTime {
     const ownMs = this.#options.clock.wall() - nowMs
     const stepMs = ownMs - (this.#ownMs ?? ownMs)
     if (Math.abs(stepMs) > TOLERANCE_MS) {
-      // A step back must not hide a suspension.
+      // `latest` takes a rise of `ownMs` for a suspension. A wall clock that is set back must not cancel that rise.
       this.#last.ownMs += Math.min(stepMs, 0)
       this.abandon()
       this.#contradict()
@@ -302,7 +303,7 @@ export class AgreedTime {
     logger.warn({ reason: why }, NO_TIME)
   }
 
-  /** Accounts for each sample at its first use, which may be long after its arrival. */
+  /** Returns the usable samples. Each is compared with its baseline at its first use, maybe long after its arrival. */
   #usableSamples(nowMs: number): ClockSample[] {
     return this.#heard.filter((sample, row): sample is ClockSample => {
       if (sample === null || !isUsable(sample, nowMs)) return false
@@ -373,7 +374,10 @@ export class AgreedTime {
 
 type Measurement = Pick<ClockSample, 'wallMs' | 'ownMs' | 'atMs' | 'tripMs'>
 
-/** Merges a new sample. Delays are assumed to be symmetric, except for the excess over the shortest round trip. */
+/**
+ * Combines a peer's new sample with its previous one. The new offset is uncertain by half of what its round trip took
+ * beyond the shortest one. Within that range, the offset closest to the previous one is kept.
+ */
 function mergeSample(before: ClockSample | null, sample: Measurement): ClockSample {
   const atOnce = Number.NEGATIVE_INFINITY
   if (before === null) return { ...sample, trips: 1, shortestMs: sample.tripMs, usableMs: atOnce, isAccounted: false }

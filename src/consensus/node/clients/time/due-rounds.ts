@@ -16,13 +16,12 @@ const CHECK_MS = 10
 
 /**
  * A round is one proposal for due entries. After it, the member pauses for this fraction of its duration, to leave CPU
- * time for clients. A round that took longer than {@link MAX_BUSY_MS} was mostly waiting for the network or for a
- * majority.
+ * time for clients. The duration counts only up to {@link MAX_BUSY_MS}: a longer round mostly waits for peers.
  */
 const REST = 0.8
 const MAX_BUSY_MS = 25
 
-/** The temporary refusals of a round that expires keys. After any other, the same keys would be refused for ever. */
+/** A round that expires keys is retried after these refusals. Any other refusal would recur for ever, so it throws. */
 const TRANSIENT: readonly ErrorCode[] = [ErrorCode.busy, ErrorCode.diskFull, ErrorCode.clock]
 
 export interface DueRoundsParts extends Pick<MemberParts, 'notReady' | 'arm'> {
@@ -44,8 +43,8 @@ export interface Round {
 /**
  * Proposes commands for the entries of one kind that are due in the state, such as keys to expire or timers to fire.
  * Many may be due at once. So the members partition them by hash, and each iterates over its share one round at a time,
- * independently of the others. That leaves capacity for clients, and more of it the busier the cluster is. The shares
- * may overlap.
+ * independently of the others. That leaves capacity for clients, the more so as rounds take longer in a busy cluster.
+ * Two members may propose the same entry.
  */
 export abstract class DueRounds<Entry> implements TurnPart {
   /** The time that had certainly passed at the last check, by the median of the members' clocks, in ms since 1970. */
@@ -62,10 +61,9 @@ export abstract class DueRounds<Entry> implements TurnPart {
   #nextCheckMs = 0
   /** The rest of the current iteration; null between two iterations. */
   #walk: Iterator<Entry | null> | null = null
-  /** Whether a round is in flight. */
   #isRunning = false
 
-  /** @param origin `due` for expiries, which run even in a read-only epoch; `timers` are limited like clients */
+  /** @param origin `due` for expiries, which run even in a read-only cluster; `timers` has the limits of clients */
   constructor(member: DueRoundsParts, origin: 'due' | 'timers') {
     this.#member = member
     this.#origin = origin
@@ -152,8 +150,8 @@ export abstract class DueRounds<Entry> implements TurnPart {
   }
 
   /**
-   * Called before a batch of the member in `row` executes. Returns whether its first or second group is a round. The
-   * first may be the commands that remove the round's expired keys.
+   * Called before a batch of the member in `row` executes. Returns whether its first or second group is a round. A
+   * round comes second if it accesses expired keys, because a group that removes those keys precedes it.
    */
   executes(row: number, batch: Uint8Array): boolean {
     const group = this.#group
@@ -166,7 +164,10 @@ export abstract class DueRounds<Entry> implements TurnPart {
     return false
   }
 
-  /** Whether this member is the first one, starting at the owner of the hash, that is up and works on its share. */
+  /**
+   * Whether this member should propose the entry with this hash, which is due since `atMs`. The hash selects a member.
+   * If that member is down or has let its grace period pass, the entry falls to the next member, and so on.
+   */
   protected isMine(hash: number, atMs: number): boolean {
     const { core } = this.#member
     for (let i = 0; ; i++) {

@@ -12,17 +12,20 @@ import type { AgreedTime } from './agreed-time.ts'
 import type { DueRoundsParts } from './due-rounds.ts'
 import { DueRounds, type Round } from './due-rounds.ts'
 
-/** Expiries are commands that remove keys past their TTL. A round proposes this many, and briefly delays clients. */
+/**
+ * Expiries are commands that remove keys past their TTL. A round, which is one proposal of expiries, has at most this
+ * many, because clients wait while it executes.
+ */
 const ROUND = 200
 
-/** Members farther apart than this, in ms, complete fewer rounds, so their rounds are larger, up to a limit. */
+/** If the round trip to the farthest member exceeds this, in ms, rounds are slow, so they grow in proportion. */
 const FAR_MS = 25
 const MAX_COMMANDS = 2000
 
 /** A round ends after the command that makes it longer than this. */
 const ROUND_BYTES = MAX_GROUP_BYTES / 4
 
-/** The limit for the expiries before a client's group (request). Both share a batch, with their headers and limits. */
+/** The size limit for the expiries that precede a client's group (request) in its batch. It leaves room for headers. */
 const MAX_BEFORE_BYTES = MAX_GROUP_BYTES - 1024
 
 /** The maximum number of expiry times that are checked for one round. */
@@ -34,7 +37,6 @@ const MAX_CHECKS = 4000
  */
 const MAX_LEAD_MS = 120
 
-/** The expiries of a state machine without TTLs. */
 export const NO_EXPIRIES: MachineExpiries = {
   nextMs: Number.POSITIVE_INFINITY,
   due: () => [],
@@ -120,8 +122,8 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   /**
-   * Returns the check that runs before a group, and halts it if it would see a key whose expiry time has passed. Call
-   * {@link before} for the group first. Returns null if it needs no check, or the time is unknown.
+   * Returns the check that runs just before a group, and halts the group if it would see a key whose expiry time has
+   * passed. Call {@link before} for the group first. Returns null if it needs no check, or the time is unknown.
    * @param isBlind commands that have not executed here may have made its keys due
    */
   checkFor(
@@ -133,15 +135,15 @@ export class Expiries extends DueRounds<Uint8Array> {
     if (seenEntries === 0) return null
     const passedMs = Math.floor(this.#beforeMs ?? this.#withExpired(this.#passedMs(isRepeated)))
     if (passedMs < 0) return null
-    // A group with several keys is checked at the latest expiry time that has taken effect, so that it sees all keys of
-    // that time gone. That time is ahead of `passedMs` only if the clocks were set back; using it would then expire
-    // keys early.
+    // Keys with the same expiry time must vanish together. So the check of a group with several keys follows the latest
+    // expiry that has executed, `expiredUntilMs`. If that is already ahead of `passedMs`, the clocks were set back, and
+    // following it would expire keys early.
     const follows = seenEntries > 1 && (this.#expiries.checks as ExpiryChecks).expiredUntilMs <= passedMs
     const expires = isBlind || (follows && this.#isDueInFlight(group, passedMs))
     return { passedMs, leadMs: follows ? this.#member.options.requestTimeoutMs : 0, isRepeated, expires }
   }
 
-  /** Whether a key of the group will be due before distant members have the group, which makes a resend likely. */
+  /** Whether a key of the group will be due before distant members receive the group, so that its check may fail. */
   #isDueInFlight(group: Uint8Array, passedMs: number): boolean {
     const { farthestMs } = this.#member.core.peers
     const { nextMs, checks } = this.#expiries
@@ -150,8 +152,7 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   /**
-   * Whether a group of reads that has waited would now see a key that was due when it arrived, or whose expiry time has
-   * taken effect for other keys.
+   * Whether a group of reads that has waited would now see a key that is due at the {@link passedAt} of its arrival.
    */
   seesDue(group: ReadGroup): boolean {
     const { nextMs, checks } = this.#expiries
@@ -161,8 +162,8 @@ export class Expiries extends DueRounds<Uint8Array> {
   }
 
   /**
-   * The agreed time that had passed at a monotonic time, or a later expiry time that has taken effect; minus infinity
-   * if the time is unknown. All are in ms.
+   * The agreed time that had passed at the monotonic time `sinceMs`, or the time of the latest executed expiry if that
+   * is later; minus infinity if the agreed time is unknown. All are in ms.
    */
   passedAt(sinceMs: number): number {
     const { time } = this.#member
@@ -195,7 +196,7 @@ export class Expiries extends DueRounds<Uint8Array> {
     return this.#withExpired(this.#member.time.latest() ?? assumedMs)
   }
 
-  /** Whether a key of the group is due by {@link latestMs}. {@link before} misses that while no majority is heard. */
+  /** Whether a key of the group is due by {@link latestMs}. Unlike {@link before}, it works without a majority. */
   mayBeDue(group: Uint8Array, assumedMs?: number): boolean {
     return this.#due(group, this.latestMs(assumedMs)) !== null
   }

@@ -11,8 +11,8 @@ import type { TimeHold } from './time-hold.ts'
 const RETRY_MS = 10
 
 /**
- * The first step of a scan waits at most this often for the expiry of keys that only later steps would show. It needs
- * more than one wait, because the keys that are being expired may be those of another query.
+ * The first step of a scan also expires keys that only its later steps would show, and waits for that at most this many
+ * times. One wait is not enough, because it may be spent on the expiries that another query has proposed.
  */
 const WAITS_AHEAD = 2
 
@@ -33,9 +33,9 @@ interface ListingExpiriesParts extends Pick<DueRoundsParts, 'proposals' | 'notRe
 }
 
 /**
- * Keeps scans and pages from showing keys that were due, which means past their expiry time, when they began. To omit
- * such a key would be wrong if a new TTL is in flight. So a query waits while its due keys are read through the log,
- * which expires them first.
+ * Keeps queries that list keys, such as the steps of a scan, from showing keys that were due (past their expiry time)
+ * when the listing began. Simply omitting such a key would be wrong, because a write in flight may extend its TTL. So a
+ * query waits while its due keys are read through the log, which expires them first.
  *
  * In a busy cache, each step of a scan would find keys that have just become due, and take a round trip. So the later
  * steps use the time at which the latest scan began, and the first step expires the keys that they would find.
@@ -52,7 +52,7 @@ export class ListingExpiries {
     this.#member = member
   }
 
-  /** Notes that a scan may have begun at any time until the next query, as with a step that another replica serves. */
+  /** Forgets when the latest scan began. Call it if a scan may begin unnoticed, as when another replica serves it. */
   forgetScans(): void {
     this.#scanMs = Number.POSITIVE_INFINITY
   }

@@ -10,15 +10,15 @@ import type { AgreedTime } from './agreed-time.ts'
 /** Requests wait for the agreed time, the median of the members' clocks, at most this long or half their timeout. */
 export const MAX_HOLD_MS = 1000
 
-/** Replaces {@link MAX_HOLD_MS} for a key that seems to have expired. The clocks settle in this time after a jump. */
+/** Replaces {@link MAX_HOLD_MS} for a key that seems expired. After a clock jump, the time is known again by then. */
 const MAX_DUE_HOLD_MS = 2000
 
-/** Requests that ask for the time are held or refused for this long after the first one that finds it unknown. */
+/** Requests that ask for the time are held or refused for this long, counted from the first that finds it unknown. */
 export const REFUSAL_MS = 5000
 
 /**
- * Requests check this often whether the times in the state are ahead of the agreed time. No case is missed, because a
- * step of the clocks leaves the agreed time unknown for longer.
+ * Requests check this often whether the state has timestamps ahead of the agreed time. That happens only when the
+ * clocks are set back, which leaves the agreed time unknown for longer than this, so no case is missed.
  */
 const CHECK_MS = 100
 
@@ -43,26 +43,26 @@ interface HeldRequest {
 }
 
 /**
- * Holds the requests that ask for the agreed time while it is being measured. A replica can be ready before that: after
- * a start, a membership change, a reconnect or a long command, measuring takes up to three heartbeats. Other requests
- * pass them. Later requests that must stay in order behind a held one have no effect, and are sent again.
+ * Holds requests while the agreed time cannot be used. Even a ready replica needs up to three heartbeats to measure
+ * that time after a start, a membership change, a reconnect or a long command. Requests that are not held overtake the
+ * held ones. If a request must stay in order behind a held one, it has no effect, and is sent again.
  *
- * After {@link MAX_HOLD_MS}, or if the time is unknown for another reason, these requests are refused with `clock`, and
- * clients retry on another replica: a command that finds out only while it executes that it needs the time would fail
- * permanently. If the time is still unknown after {@link REFUSAL_MS}, they proceed without it: most commands that ask
- * for it, such as `HSET` or the calls of JSON commands, never use it. The cycle restarts once the time has been known.
+ * A request that asks for the time is treated as follows:
+ * - While the time is being measured, the request waits for up to {@link MAX_HOLD_MS}. It also waits while the state
+ *   has timestamps ahead of the agreed time, because the clocks were set back.
+ * - After that wait, or if the time is unknown for another reason, the request is refused with `clock`, and its client
+ *   tries another replica. If it were proposed, a command that needs the time would fail permanently.
+ * - Once the time has been unknown for {@link REFUSAL_MS}, requests proceed without it until it is known again. Most
+ *   commands that ask for the time, such as `HSET`, never use it.
  *
- * A request for a key that seems to have expired waits too, whatever the reason, because only the agreed time can
- * expire the key. It is not refused: when the wait is over, it finds the key, unless another member has expired it.
- * Requests that ask for the time also wait, and are then refused, while the times in the state are ahead of clocks that
- * were set back.
+ * Any other request waits only if the time is unknown and one of its keys seems to have expired, because expiring a key
+ * needs the agreed time. After {@link MAX_DUE_HOLD_MS} it proceeds, and finds the key unless a peer has expired it.
  */
 export class TimeHold implements TurnPart {
   /** Whether a request has found the time unknown, so that the member's main loop must call {@link turned}. */
   hasWork = false
   /** Until this monotonic time, in ms, no request needs {@link mustHold} while the agreed time is known. */
   checkedUntilMs = Number.NEGATIVE_INFINITY
-  /** The memory that the held requests take, in bytes; 0 if none is held. */
   #heldBytes = 0
   readonly #member: TimeHoldParts
   #held: HeldRequest[] = []
@@ -136,8 +136,8 @@ export class TimeHold implements TurnPart {
   }
 
   /**
-   * Restarts the cycle of holding and refusing as soon as the time is known, but releases no request: {@link poll} does
-   * that. Between two pauses of the process, the time may be known too briefly for `poll` to notice.
+   * Resets `#sinceMs` as soon as the time is known, so that the time limits start again when it is next unknown. Only
+   * {@link poll} releases requests, but between two pauses of the process the time may be known too briefly for `poll`.
    */
   turned(nowMs: number): void {
     if (nowMs >= this.#member.time.knownUntilMs) return
@@ -197,9 +197,9 @@ export class TimeHold implements TurnPart {
 }
 
 /**
- * Finds out whether a group needs the time by stamping a copy of it: only the state machine knows its commands.
- * Stamping ends at the first request for the time, because the machine might remember a made-up one. The rest is
- * validated when the group is submitted.
+ * Whether a group, the commands of one request, asks for the time. Only the state machine knows, so it prepares a copy
+ * of the group. Its first request for the time throws, because it might remember a made-up time. The remaining commands
+ * are validated when the group is submitted.
  */
 export function asksForTime(group: Uint8Array, machine: StateMachine): boolean {
   let asks = false

@@ -9,10 +9,10 @@ import { CHANGE_HEADER_BYTES, ChangeType, changeEnd, writeChangeHeader } from '.
 /** The memory overhead per instance, in addition to its changes. */
 const BLOCK_BYTES = 200
 
-/** The limit for the changes of one instance: a response carries them whole, and an instance puts at most 4 MiB. */
+/** The limit for an instance's changes, which a watch response carries whole. An instance puts at most 4 MiB. */
 const MAX_BLOCK_BYTES = 7 << 20
 
-/** Values up to this size are never dropped: that would free little space. */
+/** If an instance's changes are too large, its large values are dropped. Values up to this size always stay. */
 const SMALL_VALUE_BYTES = 64
 
 const NOTHING = new Uint8Array(0)
@@ -30,7 +30,7 @@ export interface Block {
   readonly gaps: readonly ChangeGap[]
 }
 
-/** The blocks of one epoch. Each epoch numbers its rows and slots by itself. */
+/** The blocks of one epoch, a period with the same members. Each epoch numbers its rows and slots by itself. */
 export interface Span {
   readonly epoch: number
   /** The position of its first block, which may have been evicted. */
@@ -119,7 +119,6 @@ export class ChangeLog {
     return this.#openLost !== null || this.#openGaps.length > 0
   }
 
-  /** Closes the block of an executed instance. */
   executed(row: number, slot: number): void {
     const changes = this.#openBytes === 0 ? NOTHING : this.#slab.copy(this.#open.subarray(0, this.#openBytes))
     this.#openBytes = 0
@@ -154,8 +153,8 @@ export class ChangeLog {
   }
 
   /**
-   * Halves the size limit on the values of the executing instance, and drops those above it. Halving bounds the passes
-   * for one instance at 17.
+   * Halves the size limit on the values of the executing instance, and drops those above it. Because it halves, this
+   * runs at most 17 times for one instance.
    */
   #dropLargeValues(): void {
     this.#maxValueBytes = Math.max(this.#maxValueBytes >>> 1, SMALL_VALUE_BYTES)

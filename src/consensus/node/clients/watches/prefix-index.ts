@@ -5,7 +5,7 @@ const MAX_LENGTH = 1024
 const mix = (hash: number, byte: number) => Math.imul(hash ^ byte, 0x01000193) & 0x3fffffff
 const SEED = 0x011c9dc5
 
-/** A set of items that finds those whose prefix a key has, in one pass over the key. */
+/** A set of items with prefixes. In one pass over a key, it finds the items whose prefix the key starts with. */
 export class PrefixIndex<Item extends { readonly prefix: Uint8Array }> {
   readonly #byHash = new Map<number, Set<Item>>()
   /** The number of items for each length of a prefix. */

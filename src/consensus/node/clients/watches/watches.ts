@@ -20,7 +20,6 @@ import { PrefixIndex } from './prefix-index.ts'
 /** The size limit of the change log ("the log" below). At 50,000 small writes per second, it covers a few seconds. */
 const LOG_BYTES = 32 << 20
 
-/** The maximum number of watch requests that wait for changes. */
 const MAX_WATCHES = 10_000
 
 /** After this time a request gets a response even without changes, so that the client knows that the watch is alive. */
@@ -28,7 +27,7 @@ const PROGRESS_MS = 5000
 
 /**
  * A request with a staleness bound gets a response after this share of the bound, within the two limits below. The
- * client's view ages by up to two such waits.
+ * client's view of the keys may age by two such waits, so the replica's state must be fresher by that much.
  */
 const WAIT_SHARE = 1 / 16
 const MIN_WAIT_MS = 20
@@ -40,12 +39,12 @@ const RESPONSE_BYTES = 256 << 10
 /** The log bytes scanned at a time for one client. This takes a few ms if no key has its prefix. */
 const SCAN_BYTES = 2 << 20
 
-/** The cost of scanning an instance, in addition to its changes. */
+/** What each instance counts towards {@link SCAN_BYTES}, in addition to the size of its changes. */
 const BLOCK_WORK = 256
 
 /**
- * The longest token, not counting a long key at its end. Replicas issue far shorter ones; a longer one could name so
- * many ranges of slots that it is slow to check.
+ * The longest accepted token, which is a client's position in the changes. A long key at its end does not count.
+ * Replicas issue far shorter ones; a longer token could name so many ranges of slots that it is slow to check.
  */
 const MAX_TOKEN_LENGTH = 8192
 
@@ -79,7 +78,7 @@ export interface WatchRequest {
   sinceMs: number
   /** The staleness bound: the client wants responses so often that its view is never older than this. */
   readonly maxAgeMs: number | undefined
-  /** It is null until the token was looked up in the log, and out of date while the request is asleep. */
+  /** Null until the token was looked up in the log. It is not updated while the request is in `Watches.#asleep`. */
   cursor: Cursor | null
   /** Whether its response was too large for what was left of the memory budget. */
   lacksRoom: boolean
@@ -106,13 +105,13 @@ export interface WatchesParts extends Pick<MemberParts, 'arm'> {
  * current keys instead. For that, the state must contain everything that the client has seen, so that no key reverts to
  * an earlier value.
  *
- * A token of one epoch claims all changes of the earlier ones. A replica that closes an epoch itself keeps its log, and
- * issues tokens of the closed epoch until the client has read all changes of that epoch.
+ * A token of one epoch (membership) implies that the client has seen all changes of earlier epochs. A replica that
+ * executes an epoch to its end keeps its log, and issues that epoch's tokens until the client has its changes.
  *
  * Changes are retained only while a client is watching, or might be, as right after a start.
  *
- * A watch starts by asking for the current position, while the later writes of its client wait. A write that is sent
- * after the response is in no replica's position, so any replica can supply the position.
+ * To start a watch, a client asks for the current position, and holds back its later writes until the response. No
+ * replica can have executed those writes yet, so the watch sees them whichever replica supplies the position.
  */
 export class Watches implements TurnPart {
   readonly #member: WatchesParts
@@ -142,7 +141,7 @@ export class Watches implements TurnPart {
   #broadcastMs = Number.NEGATIVE_INFINITY
   /** The log should start after the instance that is executing. */
   #isWanted = false
-  /** The previous change listener of the state machine. */
+  /** The change listener that the state machine had before this class installed its own. It still gets each change. */
   #others: ChangeListener | null = null
   /** The reservation for the next large response, while the memory budget is short. */
   #room: Room | null = null
@@ -233,7 +232,7 @@ export class Watches implements TurnPart {
     this.#record(previous.#closedLog)
   }
 
-  /** Resumes the requests of the previous epoch, from their cursors: their tokens may have been evicted. */
+  /** Resumes the previous epoch's requests from their cursors. The log may no longer reach back to their tokens. */
   takeOver(requests: readonly WatchRequest[]): void {
     for (const waiting of requests) {
       this.keep()
@@ -273,7 +272,7 @@ export class Watches implements TurnPart {
   turned(nowMs: number): void {
     const log = this.#log
     if (log === null) return
-    // This is the first turn after a start.
+    // `starts` has left the time unlimited, so that `START_MS` counts from the first turn, after the replay.
     if (this.#keptMs === Number.POSITIVE_INFINITY) this.#keptMs = nowMs + START_MS
     if (this.#waiting.size === 0 && nowMs > this.#keptMs) return this.#end()
     // Broadcast even while the client is disconnected: a replica that has restarted meanwhile does not know of it.
@@ -355,7 +354,7 @@ export class Watches implements TurnPart {
 
   abandon(code: ErrorCode, message: string): void {
     const waiting = this.#takeRequests()
-    // For other codes the process was only paused, so the log has no gap.
+    // With any other code, this replica goes on from the same state, so the log stays valid.
     if (code === ErrorCode.closed) this.#end()
     refuseWatches(waiting, message)
   }
@@ -374,7 +373,8 @@ export class Watches implements TurnPart {
   readonly #onChange: ChangeListener = (bytes, start, end, value, from = 0, valueEnd, hasExpired, omitted) => {
     const to = valueEnd ?? value?.length ?? 0
     this.#others?.(bytes, start, end, value, from, to, hasExpired, omitted)
-    // A report from plain JavaScript may be incomplete. Watchers then get the current keys, instead of a wrong change.
+    // A state machine in plain JavaScript may pass invalid ranges. Removing the listener makes `executed` restart the
+    // log. Watchers then get all current keys, instead of a wrong change.
     if (isRange(bytes, start, end) && (value === null || isRange(value, from, to))) {
       if (value !== null) this.#log?.add(putType(omitted), bytes, start, end, value, from, to)
       else this.#log?.add(hasExpired ? ChangeType.expired : ChangeType.delete, bytes, start, end, NOTHING, 0, 0)
@@ -563,7 +563,7 @@ export class Watches implements TurnPart {
     results.end(Status.applied)
     results.endGroup()
     const isComplete = cursor.position === log.end && cursor.after === null
-    // The client counts the age from when it sent the request.
+    // The client counts the state's age from when it sent the request, so a state that was current then has age 0.
     const ageMs = this.#isFreshFor(request) ? 0 : this.#member.freshness.ageMs
     return { outcome: 'done', results: results.take(), ageMs: isComplete ? ageMs : null }
   }
