@@ -65,7 +65,7 @@ const TICK_MS = 100
 const PING_TICKS = 3
 const PING_FRACTION = 3 / 8
 
-/** The steps of connecting: TCP, TLS, the WebSocket upgrade, up to three challenges, and the welcome. */
+/** The steps that each get a new timeout: TCP, TLS, the WebSocket upgrade, up to three challenges, and the welcome. */
 const MAX_CONNECT_STEPS = 7
 
 const NO_COMMANDS = encodeGroup([])
@@ -274,7 +274,7 @@ export class Connection {
       }
     }
     socket.onmessage = ({ data }) => {
-      // Nothing was requested yet, so only a second welcome can arrive with the first, and it replaces the first.
+      // The replica's `welcome` ends the handshake. Only a newer welcome can share its frame, and then replaces it.
       this.#decode(data, (message) => void onMessage(message).catch(reject))
     }
   }

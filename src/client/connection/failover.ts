@@ -14,7 +14,7 @@ const MAX_IDLE_PAUSE_MS = 5000
  * that send wrong passwords, so more attempts would lock out other clients there that have the new password.
  */
 const REFUSED_PAUSE_MS = 60_000
-/** The minimum time before each attempt to return to the first URL. */
+/** The minimum time before each failback: an attempt to return to the first URL, which the client prefers. */
 const FAILBACK_MS = 10_000
 /** Leaving the first URL within this time of a failback is a relapse, which delays the next failback further. */
 const RELAPSE_MS = 60_000
@@ -67,9 +67,9 @@ export class Failover {
   #order: string[]
   /** Replicas that have rejected the credentials since the last successful connection. */
   readonly #refusing = new Set<string>()
-  /** Null unless most replicas reject the credentials. It is final after another rejection from `finalMs` on. */
+  /** Null unless most replicas reject the credentials. It becomes final if a replica still does so at `finalMs`. */
   #refusal: { readonly error: EpaxosError; readonly finalMs: number; isFinal: boolean } | null = null
-  /** Replicas tried since one last worked. */
+  /** The number of attempts to connect since the last successful request. */
   #tries = 0
   #dialling = false
   /** Whether the current backoff began while no request was waiting, so that a new request ends it. */
@@ -186,7 +186,7 @@ export class Failover {
       const isReplaced = this.#urls.allForeign || (this.#urls.hasMetForeign && this.#platform.now() >= endMs)
       if (this.current === null && tried >= this.#order.length && isReplaced) this.#handlers.rejected(foreignCluster())
       else if (this.#refusal?.isFinal) this.#handlers.rejected(this.#refusal.error)
-      // The cluster may return during the long pauses of an idle client, so a new request gets a whole round.
+      // The cluster may return during the long pauses of an idle client, so a new request tries every URL again.
       if (!this.#handlers.wanted() && !this.#urls.allForeign) tried = 0
     }
     this.#dialling = false

@@ -12,17 +12,20 @@ export interface RequestMode {
   readonly min: string
   /** Lets a linearizable read miss the writes that were acknowledged within this many ms before it. */
   readonly maxAgeMs?: number
-  /** Marks a read that the caller has not declared read-only. If it has `maxAgeMs` and writes, it must be refused. */
+  /** Marks a command sent as a read without being declared read-only. With `maxAgeMs`, it is refused if it writes. */
   readonly mayWrite?: boolean
   /** Marks a query, such as a page of keys. Queries never share a group with other commands. */
   readonly query?: true
-  /** Marks a read of several keys. It may need the log, which would also slow the single reads of its group. */
+  /** Marks a read of several keys. It may need the log, so it is not grouped with reads of a single key. */
   readonly transaction?: true
 }
 
 export const LOG: RequestMode = { consistency: 'log', min: '' }
 
-/** The mode of a write whose result is the only copy of what it removes. Once it may have run, its caller waits. */
+/**
+ * The mode of a pop: a write whose result is the only copy of what it removes. Once it may have run, its caller waits
+ * for the result even beyond the deadline.
+ */
 export const POP: RequestMode = { ...LOG }
 
 /** One command, and its caller. */
@@ -63,7 +66,7 @@ export class RequestGroup {
   sentMs = 0
   /** The position of its last attempt among all attempts of its session. */
   attempt = 0
-  /** Whether the replica has put off that attempt, because an earlier request number had not run yet. */
+  /** Whether the replica returned the last attempt unexecuted, because an earlier request number had not run yet. */
   isDeferred = false
   /** Whether a replica received the group and may have applied it. */
   mayBeApplied = false

@@ -11,7 +11,7 @@ import {
   type UserKeys,
 } from '../../store/users/credentials.ts'
 
-/** The internal option that has the keys derived from a user's password. A follower logs in for its clients with it. */
+/** An internal option: the keys derived from a user's password. A read replica logs in for its clients with them. */
 export const USER_KEYS: unique symbol = Symbol('user keys')
 
 /** The credentials of a client, and the cluster that it expects. */
@@ -30,8 +30,8 @@ const MAX_HASHED = 16
 const NO_PROOF = new Uint8Array(0)
 
 /**
- * The client side of one handshake. With a user, authentication is mutual: the replica proves in its welcome that it
- * knows the user.
+ * The client side of one handshake. With a user, authentication is mutual: the replica proves in its welcome, the last
+ * message, that it has the user's keys.
  */
 export class ClientHandshake {
   readonly #credentials: ClientCredentials
@@ -49,7 +49,7 @@ export class ClientHandshake {
     this.#credentials = credentials
   }
 
-  /** Builds the hello for a challenge. Rejects with an `EpaxosError` if the credentials are unusable. */
+  /** Builds the response to a replica's challenge. Rejects with an `EpaxosError` if the credentials are unusable. */
   async hello(challenge: Challenge): Promise<Uint8Array> {
     const { secret, user, password = '', clusterId = '' } = this.#credentials
     const hello = { version: CLIENT_VERSION, clusterId }

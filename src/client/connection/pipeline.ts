@@ -64,7 +64,7 @@ function byOrder(a: { readonly order: number }, b: { readonly order: number }): 
   return a.order - b.order
 }
 
-/** The error of a command that gets no result. A pop may have outlasted its signal, which is then the cause. */
+/** The error of a command that gets no result. A pop keeps waiting after an abort, so it reports the abort only now. */
 function failureOf(
   entry: PendingCommand,
   mayHaveRun: boolean,
@@ -81,8 +81,8 @@ function failureOf(
  * response are retried on the next replica with the same request numbers.
  *
  * Reads that bypass the log need no session, and go in groups of their own, so they are not ordered with concurrent
- * writes. Each attempt of a write acknowledges the numbers before the oldest open group, which abandons the commands
- * that have failed.
+ * writes. Each attempt of a write acknowledges the request numbers before the oldest group that has no result yet. A
+ * failed command with such a number can then never run.
  */
 export class Pipeline {
   readonly #options: PipelineOptions
@@ -111,7 +111,7 @@ export class Pipeline {
   /** All groups that are not settled, and their size. */
   readonly #open = new Set<RequestGroup>()
   #openBytes = 0
-  /** The open groups that go through the log without a session. Nothing keeps their place, so later writes wait. */
+  /** The open groups that go through the log without a session. No request numbers order them, so later writes wait. */
   readonly #unordered = new Set<RequestGroup>()
   #stopTicks: (() => void) | null = null
   #flushing = false
@@ -179,7 +179,7 @@ export class Pipeline {
     })
   }
 
-  /** Gives the reads of earlier turns their own group, because a cluster that refuses writes refuses a whole group. */
+  /** Gives the reads of {@link #hasMoved} their own group, since a read-only cluster refuses any group with a write. */
   #flushMoved(): void {
     if (this.#hasMoved) this.#flushLogged()
     this.#hasMoved = false
@@ -248,8 +248,8 @@ export class Pipeline {
   /**
    * Fails the commands of an aborted signal. Those that certainly have not run are withdrawn, like refused ones. The
    * others keep their request numbers and are retried as usual, so that later writes still take effect after them.
-   * Withdrawing such a command would change the bytes under a number that a replica may know. A pop that may have run
-   * does not fail yet, because its element would be lost.
+   * Withdrawing such a command would give its request number, which a replica may have seen, to another command. A pop
+   * that may have run does not fail yet, because the element that it has removed would be lost.
    */
   readonly #abort = (signal: AbortSignal): void => {
     const isAborted = ({ signals }: PendingCommand) => signals?.includes(signal) === true
@@ -274,7 +274,7 @@ export class Pipeline {
       }
     }
     this.#waiting = this.#waiting.filter(({ settled }) => !settled)
-    // Not at once: other listeners of the signal may abort more commands, which must not be sent first.
+    // Do not send at once: other listeners of the signal may abort more commands, which must not be sent first.
     this.#flushSoon()
   }
 
@@ -418,7 +418,7 @@ export class Pipeline {
       group.connection = connection
       group.sentMs = this.#platform.now()
       this.#congestion.sent(group.sentMs)
-      // A `maxAgeMs` of 0 is not sent, so the replica would run a write. Try a stale read first, which refuses writes.
+      // A `maxAgeMs` of 0 is not sent, so the replica would not refuse a write. A stale read does, so try that first.
       const isCheck = group.mayWrite && !group.mode.maxAgeMs
       const asked = isCheck ? STALE : { ...group.mode, tokens: true, ordered: group.session !== null }
       connection.send(group.bytes, (response) => this.#onResponse(group, connection, response, isCheck), asked)
@@ -441,7 +441,7 @@ export class Pipeline {
     return at < 0 ? undefined : this.#waiting.splice(at, 1)[0]
   }
 
-  /** Whether the group must wait for the start of a watch. It is asked again every {@link TICK_MS}. */
+  /** Whether the group must wait for the start of a watch. This is checked again every {@link TICK_MS}. */
   #isHeld(group: RequestGroup): boolean {
     return group.writes && !this.#holds.admit((group.entries.at(-1) as PendingCommand).order)
   }
@@ -544,8 +544,8 @@ export class Pipeline {
   #onUnknown(group: RequestGroup, connection: Connection, { code, message }: Reason): void {
     group.mayBeApplied = true
     this.#streamOf(group)?.markUsed(group.end)
-    // The replica may still be working on it, as over a slow network. A retry there joins the first request, whereas
-    // one elsewhere would load the network again.
+    // The replica may still be working on the group, as over a slow network. A retry there waits for the first attempt,
+    // whereas a retry on another replica would be replicated again.
     const mayRetryHere = code === ErrorCode.timeout && !connection.closed && group.lateAt !== connection
     group.lateAt = connection
     if (!mayRetryHere || this.#options.session === null) this.failover.avoid(connection)
@@ -565,7 +565,7 @@ export class Pipeline {
   /** Fails the queued commands, because no replica will accept a connection. */
   #onRejected(why: Reason): void {
     const isQueued = ({ connection }: RequestGroup) => connection === null
-    // Giving up sends what remains, which asks for a connection, and so leads here again.
+    // `#giveUp` tries to send again, which calls this method again. The condition ends that recursion.
     if ([...this.#open].some(isQueued)) this.#giveUp(isQueued, () => why)
   }
 
@@ -580,7 +580,7 @@ export class Pipeline {
 
   /**
    * Whether a group stays beyond its deadline, because it may have run a pop whose caller still waits. It is then
-   * retried unchanged, so that its session returns the element. This fails the other calls of such a group.
+   * retried unchanged, so that its session returns the element. The other calls of such a group are failed here.
    */
   #keepsForPop(group: RequestGroup, nowMs: number): boolean {
     const waits = ({ mode, endMs = Number.POSITIVE_INFINITY }: PendingCommand) => mode === POP && nowMs < endMs

@@ -1,15 +1,15 @@
 /**
- * How everything that stays open, such as a wait for a lock or a feed's consumer, outlasts the failure of one call. It
- * retries a transient error for as long as it is open, and reports every other error to the application.
+ * The retry policy of long-running operations, such as a wait for a lock or the consumer of a feed. An operation
+ * retries a transient error for as long as it runs, and reports every other error to the application.
  */
 import { firstAborted, onAbort, type Signals } from '../../consensus/base/abort.ts'
 import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 
 /**
- * A call has used up its timeout, or lost its connection or a session that the client replaces. The code alone would
- * not show that a retry helps: `closed` may refer to one replica or to the client, and `unauthorized` may be temporary
- * or permanent.
+ * A call has used up its timeout, has lost its connection, or has lost a session that the client will replace. The code
+ * alone would not show that a retry helps: `closed` may refer to one replica or to the client, and `unauthorized` may
+ * be temporary or permanent.
  */
 export class TransientError extends CommandError {}
 

@@ -32,7 +32,7 @@ export interface ClientTls {
   readonly key?: string
 }
 
-/** A mask of zeros: ws then sends the caller's bytes as they are, without a copy. */
+/** The options of the package `ws`. With a mask of zeros, it sends the caller's bytes as they are, without a copy. */
 const NODE_OPTIONS = {
   perMessageDeflate: false,
   skipUTF8Validation: true,
@@ -76,7 +76,7 @@ export function bytesOf(data: unknown): Uint8Array | null {
 
 /**
  * Loads the package `ws`, which bundlers for Node include. Returns null if it fails to load and Node's built-in
- * WebSocket (since version 22) will do; that one uses more CPU and does not accept certificates.
+ * WebSocket (since version 22) will do; the built-in one uses more CPU and does not support the option `tls`.
  *
  * `ws` is CommonJS, so an ESM bundle must define `require` for it: with esbuild, by `createRequire` in a banner.
  */
@@ -111,7 +111,7 @@ async function secureOptions(url: string, tls: ClientTls): Promise<object> {
   }
 }
 
-/** The part of a request of Node that the client uses. */
+/** The part of Node's `http.ClientRequest` that the client uses. */
 interface OpeningRequest {
   once(event: 'socket', listener: (socket: { once(event: string, listener: () => void): void }) => void): void
   end(): void

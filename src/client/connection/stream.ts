@@ -9,7 +9,7 @@ import { type PendingCommand, RequestGroup } from './group.ts'
  */
 export class RequestStream {
   readonly session: string | Uint8Array
-  /** The groups that are not settled, in call order. All numbers before the first one are acknowledged. */
+  /** The groups that still need a result, in call order. Each request tells the replica to skip all earlier numbers. */
   readonly groups: RequestGroup[] = []
   #next: number
   /** This many of the first groups are in flight on {@link #connection}, in order. */
@@ -46,8 +46,8 @@ export class RequestStream {
     const group = this.groups[this.#sent]
     if (group === undefined || group.connection !== null) return undefined
     if (this.#sent === 0 || !group.isDeferred) return group
-    // The replica deferred the group for lack of its predecessor. Resend it only if renumbering closes the gap between
-    // the two, or if the predecessor was sent again.
+    // The replica returned the group unexecuted, because the preceding numbers had not run. Resend it only if
+    // renumbering closes the gap after the previous group, or if the previous group was sent again.
     const { end, attempt } = this.groups[this.#sent - 1] as RequestGroup
     return (end < group.first ? end >= this.#unusedFrom : attempt > group.attempt) ? group : undefined
   }

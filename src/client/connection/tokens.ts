@@ -14,7 +14,7 @@ export class Tokens {
 
   /**
    * Records the token of a response.
-   * @param min the token of the request, or empty; kept because later responses need not cover it
+   * @param min the token that a `min` read has required, or empty; kept because later responses need not cover it
    */
   record(connection: object, token: string, min: string): void {
     if (min !== '') this.#others = union(this.#others, min)

@@ -37,7 +37,7 @@ export class ReplicaUrls {
   readonly #learned = new Map<string, number>()
   /** The latest epoch that a replica has reported. */
   #epoch = 0
-  /** URLs that led to another cluster on the last attempt, since any URL last led to the right one. */
+  /** URLs whose last attempt led to another cluster. Cleared whenever any URL leads to the right cluster. */
   readonly #foreign = new Set<string>()
   /** Discovered URLs that led to another cluster. They are ignored for the rest of this epoch. */
   readonly #rejected = new Set<string>()

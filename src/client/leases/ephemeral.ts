@@ -35,8 +35,9 @@ export interface Registration extends Required<EphemeralOptions> {
   readonly value: Uint8Array
   /**
    * The keys that record the owner. `holder` has its id, and expires. `token` counts the owners and does not expire, so
-   * that after an outage only the latest owner puts the key back. Replicas may delete a token that has no holder, so if
-   * there was an earlier owner, `holder` lasts a day.
+   * that after an outage only the latest owner puts the ephemeral key back. Replicas may delete `token` while `holder`
+   * is absent. So if there was an earlier owner, `holder` gets a TTL of a day, which protects `token` through an
+   * outage.
    */
   readonly keys: LeaseKeys
   readonly id: string
@@ -70,7 +71,7 @@ export class Ephemeral {
     this.#holder = registration.id
   }
 
-  /** @internal Puts the key, also after an outage. The signals abort only this call. */
+  /** @internal Puts the key, and retries through an outage. The signals abort only this call. */
   async start(signals: Signals): Promise<void> {
     const { store, runtime } = this.#registration
     const view = signals.reduce((view, signal) => view.withSignal(signal), store)
@@ -141,7 +142,7 @@ export class Ephemeral {
   async #renew(): Promise<void> {
     const { store, keys, key, ttlMs, onRestored } = this.#registration
     const holding = putCommand(keys.holder, this.#holder, this.#holderTtlMs)
-    // Watches would report each renewal by a transaction. They ignore a TTL that a `sequenceCommand` extends.
+    // Watches would report a transaction as a change of the key, but ignore a TTL that a `sequenceCommand` extends.
     const renewal = [holding, expireCommand(key, { inMs: ttlMs }, 'some')]
     const { outcome, results } = readTransactionResult(await store.execute(sequenceCommand(renewal, this.#isMine)))
     const failure = failureOf(outcome)
@@ -163,7 +164,7 @@ export class Ephemeral {
     const seen = (read?.results ?? []).map((result) => (result as { value: Uint8Array | null }).value)
     const [holder, token, present] = seen
     const [owner, ownersToken] = holder ? utf8(holder).split(' ') : []
-    // Once the holder has expired, the token may be deleted as unused. Then an older owner can put the key back.
+    // If the token key was deleted, an older owner may have put the key back. This newer owner then overrules it.
     const isOverruled = !token && Number(ownersToken) < this.#token
     const isLatest = holder ? owner === id || isOverruled : !token || Number(utf8(token)) === this.#token
     const isReplaced = present && !isOverruled && !equalBytes(present, 0, present.length, value, 0, value.length)

@@ -46,7 +46,7 @@ export interface LeaseStore {
   transaction(transaction: Transaction): Promise<TransactionResponse>
   /** Reads the keys at one moment from one replica, which has at least all that this client has written or read. */
   peek(keys: readonly string[]): Promise<TransactionResponse>
-  /** A watch that starts only when it is iterated. Any other would delay this client's writes, such as renewals. */
+  /** A watch that starts only when it is iterated. A normal watch would delay this client's renewals as it starts. */
   watchLazily(prefix: string, options?: WatchOptions): Watch
   withSignal(signal: AbortSignal): LeaseStore
   /** Why the replicas turn this client away right now; null if they do not. */
@@ -78,9 +78,9 @@ export function leaseKeys(kind: 'locks' | 'leaders', name: string) {
     waiting: (id: string) => `${prefix}${id}`,
     /** Counts the waiters that have joined. It exists at least while one of them waits. */
     tickets: `${prefix}tickets`,
-    /** The count at which this waiter joined. The id loses a character, so that this key fits if `waiting` does. */
+    /** The count of `tickets` when this waiter joined. `#` replaces a character, so the key is as long as `waiting`. */
     ticket: (id: string) => `${prefix}#${id.slice(1)}`,
-    /** The id and the TTL of a waiter that accepts a handover: this client's release then takes the lock for it. */
+    /** The id and TTL of the waiter behind `id`, if it wants a handover: the release by `id` takes the lock for it. */
     next: (id: string) => `${prefix}>${id.slice(1)}`,
   }
 }
@@ -106,7 +106,7 @@ export interface Claim {
 
 export interface Acquisition {
   readonly token: number
-  /** A stopwatch that was started no later than the TTL of the holder key. */
+  /** A stopwatch that was started no later than the TTL of the holder key began to run. */
   readonly since: Elapsed
   /** `ID TTL` of the waiter that had asked for a handover when this client took the lock; empty if none had. */
   readonly next: string

@@ -225,8 +225,8 @@ export class Leases {
     checkType('onRetry', onRetry, 'function')
     const signals = signal === undefined ? others : including(others, signal)
     const [store, runtime] = [this.#storeFor(signals), this.#platform]
-    // A holder may hand the lock to a waiter that has died. A dead waiter must neither become the leader, nor block the
-    // lock for a minimum hold time.
+    // In a handover, the holder's release takes the lock for the next waiter, which may have died. A dead waiter must
+    // neither become the leader, nor block the lock for a minimum hold time.
     const acceptsHandover = Kind === Lease && minHoldMs === 0
     const called = new Elapsed(runtime)
     const leftMs = () => (waitMs === undefined ? undefined : Math.max(waitMs - called.ms, 0))
@@ -243,7 +243,7 @@ export class Leases {
         waiter = new Waiter(claim, events)
         this.#waiters.add(waiter)
         const acquired = await waiter.take(limitMs)
-        // No await follows, so from here on only the lease can release the lock.
+        // No await follows, so a cancellation cannot come between this check and the creation of the lease.
         waiter.throwIfGivenUp()
         if (acquired === null) continue
         const lease: Kind = new Kind(claim, acquired, (cleanup) => this.#ended(lease, cleanup))
@@ -253,7 +253,7 @@ export class Leases {
           stopListening()
           return resolve(lease)
         }
-        // The response took most of the TTL, as in a failover. Even a call that does not wait tries once more.
+        // The lease expired before its response arrived, as in a failover. Even with `waitMs: 0`, try once more.
         if (wasLate && leftMs() === 0)
           throw new CommandError(ErrorCode.timeout, 'refused', `${name} expired before it was acquired`)
         wasLate = true

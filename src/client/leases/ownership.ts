@@ -1,7 +1,7 @@
 import type { Runtime } from '../../consensus/base/runtime.ts'
 import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
 
-/** How a lock or an ephemeral key ends: once, by a release or a loss, and with a signal that says so at once. */
+/** Ends the ownership of a lock or an ephemeral key exactly once, by a release or a loss, and aborts its signal. */
 export class Ownership {
   readonly #runtime: Runtime
   readonly #name: string
@@ -34,13 +34,13 @@ export class Ownership {
   release(leftMs: number): Promise<void> {
     if (this.#released === null) {
       this.#released = this.#cleanUp(leftMs)
-      // The request is sent only after this call, so the application learns of the release before any other client.
+      // The deletion is sent only after this call, so the application learns of the release before any other client.
       this.#controller.abort(new EpaxosError(ErrorCode.released, `${this.#name} was released`))
     }
     return this.#released
   }
 
-  /** Frees the keys too, so that others need not wait for the TTL, but no later release waits for that. */
+  /** Reports a loss. Deletes the keys so that others need not wait for the TTL, but `release` does not await that. */
   lose(why: string, leftMs: number, cause: Error | null = null): void {
     if (this.#released !== null) return
     this.#released = Promise.resolve()

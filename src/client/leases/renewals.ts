@@ -1,7 +1,7 @@
 import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
 import type { CommandError } from '../../core/base/errors.ts'
 
-/** With this many renewals per TTL, each has about 70 % of the TTL to succeed, since a lease lasts 90 % of it. */
+/** Renewals per TTL. A client trusts a lease for about 90 % of its TTL, so a renewal has 70 % of the TTL to succeed. */
 export const RENEWALS = 5
 
 /** A renewal that fails is retried after this fraction of the TTL. */

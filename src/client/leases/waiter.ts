@@ -11,19 +11,19 @@ import { RENEWALS } from './renewals.ts'
 /** The minimum interval between two checks of an expiring key. */
 const MIN_CHECK_MS = 100
 
-/** The first check comes after this time, so that a short wait needs no quorum read. */
+/** The first check of a key's TTL comes after this time, so that a short wait needs no quorum read. */
 const FIRST_CHECK_MS = 500
 
-/** If the lock is free, even a waiter with a short `waitMs` gives the others this long to record their places. */
+/** If the lock is free, even a waiter with a short `waitMs` gives the others this long to record their predecessors. */
 const PLACING_MS = 1000
 
 /** The maximum delay of a timer. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
-/** The predecessor of a waiter that joins after the end of the queue was lost. No waiter has this id. */
+/** The predecessor of a waiter that finds no key `last`, although others may be waiting. No waiter has this id. */
 const UNKNOWN = '?'
 
-/** This many keys of a lock include a waiter if there is one, unless another lock's name has this name as a prefix. */
+/** Listing this many keys of a lock finds a waiter if there is one, unless another lock's keys share the prefix. */
 const PROBE_KEYS = 8
 
 /** What a waiter tells the call that it serves. */
@@ -44,11 +44,12 @@ export interface WaiterEvents {
  * successor lists the queue, and finds its predecessor by the tickets, which number the waiters as they join. It puts
  * that off until the lock is free, so that waiters that give up one after the other do not each list all the others.
  *
- * A handover takes one commit if the holder has seen its successor: the release then takes the lock for it. Otherwise
- * the successor takes the lock with a second commit. The waiter learns of the release from a watch or a local read,
- * which contact no other replica. A stale result cannot break mutual exclusion: either a transaction checks the holder
- * again, or the lease counts from the request that joined the queue, which precedes the release. It must not count from
- * a renewal of the entry, because the release may have got its timestamp before that renewal, and execute after it.
+ * In a handover, the holder's release takes the lock for its successor in the same commit. That requires that the
+ * holder has seen the successor's request for it. Otherwise the successor takes the lock with a second commit. The
+ * waiter learns of the release from a watch or a local read, which contact no other replica. A stale result cannot
+ * break mutual exclusion: either a transaction checks the holder again, or the waiter counts the lock's TTL from the
+ * request that joined the queue, which precedes the release. It must not count from a renewal of its queue entry,
+ * because the release may have got its timestamp before that renewal, and execute after it.
  */
 export class Waiter {
   readonly #options: Claim
@@ -63,7 +64,7 @@ export class Waiter {
   #isFirst = false
   /** The key with which this waiter asks its predecessor for a handover; null if there is none. */
   #request: string | null = null
-  /** Whether a renewal has missed the entry: it has expired, or the watch is late to report a handover. */
+  /** Whether a renewal found the queue entry gone: it has expired, or a handover that is not seen yet deleted it. */
   #isDequeued = false
   #watch: Watch | null = null
   /** Null unless this waiter is in the queue, and has not acquired the lock. */
@@ -102,9 +103,9 @@ export class Waiter {
 
   /**
    * Acquires the lock immediately if it is free and has no waiters, however long the response takes. Otherwise waits in
-   * the queue. Resolves with null if its entry there has expired: later waiters would hand the lock to each other for
-   * ever, so the caller must queue again. That needs a new id, because the successor may still wait for the old id. It
-   * also resolves with null after a transient failure of the first request, once the cluster responds again.
+   * the queue. Resolves with null if its queue entry has expired. The caller must then queue again, or later waiters
+   * would pass it over for ever. That needs a new id, because the successor may still wait for the old id. It also
+   * resolves with null after a transient failure of the first request, once the cluster responds again.
    *
    * @param waitMs rejects with code `held` this long after the call; 0 for no waiting, undefined for no limit
    */
@@ -130,7 +131,7 @@ export class Waiter {
       this.#hasResponse = true
       if (succeeded) return this.#acquired({ token: numberOf(results[0]), since, next: '' })
       const [last, tickets, holder] = state.map((_, at) => textOf(results[at])) as [string, string, string]
-      // Waiters that die, or leave together, leave the count of tickets behind.
+      // The key `tickets` may outlast waiters that died or left together, so alone it does not prove that anyone waits.
       const mayBeFree = last === '' && holder === '' && tickets !== ''
       if (!mayWait) {
         if (mayBeFree && (await this.#clearTickets(tickets))) return null
@@ -207,13 +208,13 @@ export class Waiter {
       this.#isFirst = ahead === ''
       if (this.#isFirst) continue
       this.#ahead = ahead
-      // At once, so that the chain does not break if this waiter leaves too.
+      // Record the new predecessor at once, so that the chain does not break if this waiter leaves too.
       this.#renewEntry([])
     }
   }
 
   /**
-   * Resolves with null if another client has the lock.
+   * Takes the lock, or confirms a handover. Resolves with null if another client has the lock.
    *
    * @param joined null unless the lock may have been handed over; then the time since the request that joined the queue
    */
@@ -224,7 +225,7 @@ export class Waiter {
     const isRecent = () => joined !== null && joined.ms < ttlMs / RENEWALS
     let since = joined as Elapsed
     let seen = isRecent() ? (await store.peek(state)).results : null
-    // After a long wait, too little of the TTL of a handover is certain, so the lock is renewed first.
+    // The TTL of a handed-over lock counts from `joined`. After a long wait little is left, so the lock is renewed.
     if (seen === null || textOf(seen[0]) !== value || !isRecent()) {
       this.throwIfGivenUp()
       since = new Elapsed(runtime)
@@ -245,7 +246,7 @@ export class Waiter {
   async #findAhead(tickets: Map<string, number>): Promise<string> {
     const { keys, id } = this.#options
     const listed = [...tickets.keys()].filter((other) => other !== id)
-    // A waiter without a ticket has joined an empty queue, or is about to record its place.
+    // A waiter without a ticket has joined an empty queue, or is about to record its ticket.
     for (;;) {
       const unplaced = listed.find((other) => tickets.get(other) === 0)
       if (unplaced === undefined || this.#isDequeued) break
@@ -257,8 +258,8 @@ export class Waiter {
   }
 
   /**
-   * Lists the tickets of the waiters by id, among them all that joined before this one and still wait. The ticket is 0
-   * if the waiter has recorded no predecessor.
+   * Lists the tickets of the waiters by id. It includes every waiter that joined before this one and still waits. The
+   * ticket is 0 if the waiter has recorded no predecessor.
    */
   async #list(): Promise<Map<string, number>> {
     const { keys } = this.#options
@@ -341,7 +342,7 @@ export class Waiter {
     store.transaction({ if: [{ key, present: true }], then }).then(renewed, this.#failed)
   }
 
-  /** The count must outlast every entry, whatever the TTLs of the other waiters are. */
+  /** The key `tickets` must outlast every queue entry, whatever the TTLs of the other waiters are. */
   #renewTickets(): void {
     const { store, keys } = this.#options
     store.expire(keys.tickets, MAX_TTL_MS).catch(() => {})
@@ -375,7 +376,8 @@ export class Waiter {
 
   /**
    * Waits until there is no such key, or its value is `enough`, and resolves with the last value that was seen; empty
-   * for none. A handover passes through here, so nothing that can report the change waits for a quorum read.
+   * for none. This wait delays every handover, so it relies on a watch and local reads. Quorum reads are only a
+   * fallback.
    */
   async #gone(key: string, enough = (_value: string) => false): Promise<string> {
     this.throwIfGivenUp()

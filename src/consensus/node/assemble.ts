@@ -49,7 +49,7 @@ export interface ReplicaParts {
   readonly clock: Clock
   /** The same time as `clock`, with random numbers, for the clients of the replica in this process. */
   readonly runtime: Runtime
-  // The build strips the rest from the declarations, which must compile without the types of Node.
+  // The build strips the `@internal` fields from the declarations, which must compile without the types of Node.
   /** @internal */
   readonly platform: ReplicaPlatform
   /** @internal */
@@ -85,7 +85,7 @@ export async function assemble<Made>(options: ReplicaOptions, construct: (parts:
   try {
     return await openParts(resolveOptions({ ...options, machine }), platformOf(options), construct)
   } catch (error) {
-    // No command has been applied to the machine yet, so it may be used again unless it is closed.
+    // No command has been applied to the machine, so another replica may use it, unless it has a `lifecycle` to close.
     if (machine.lifecycle === undefined) withdrawClaim(machine)
     await closeMachine(machine, (message) => warn(SILENT, message))
     throw error
@@ -108,7 +108,7 @@ async function openParts<Made>(
   // The engine is created before anything is written, because there may not be enough memory for it.
   const engine = await makeEngine(platform, resolved, asked.members)
   const common = { options: resolved, server, platform, clock: platform.clock, runtime: platform.runtime }
-  // A peer address on another machine hints at a wrong id, except with `listen`, which is meant for that case.
+  // If this replica's own peer address is on another machine, its id is probably wrong. With `listen`, that is normal.
   const isLocal = resolved.listen === null
   if (data === null) {
     trySnapshot(resolved.machine)
@@ -122,7 +122,7 @@ async function openParts<Made>(
     // Test that the machine can take a snapshot, but only at the first start. At a later start its state is about to be
     // replaced, and a crash may have left it unreadable.
     if (disk.isNew) trySnapshot(resolved.machine)
-    // Check the id before the directory records it.
+    // Detect a wrong member id before the directory records it.
     if (disk.isNew && isLocal) await platform.assertOwnMachine(asked)
     const newest = newestEpochStart(disk.checkpoints)
     const { owner, initialVersion } = disk.directory
@@ -192,7 +192,7 @@ export function runnerOptions(parts: RunnerParts, failed: (error: Error) => void
   return {
     identity,
     epochStart,
-    // Restoring a backup bootstraps a new cluster, even if the old one is still running.
+    // The guard prevents a second cluster. A directory restored from a backup (`origin`) is meant to start a new one.
     ...(disk?.directory.origin === null && epochStart === null && { bootstrapGuard: rules }),
     startNonce: platform.randomBytes(START_NONCE_BYTES),
     engine,
@@ -207,7 +207,7 @@ export function runnerOptions(parts: RunnerParts, failed: (error: Error) => void
       space: disk.space,
       checkpointLimits: checkpointLimits(options, disk.space),
     }),
-    // A directory in memory has no files to watch, and no path at which to record a command that crashes every start.
+    // A directory in memory has no files to watch, and no path for the record of a command that crashes the process.
     ...(disk?.files !== undefined && { files: disk.files, directory: disk.directory.path }),
     transport: platform.transport(links),
     clock: platform.clock,
@@ -270,9 +270,9 @@ function requiresTls(options: ResolvedOptions, self: LocalNode, disk: Disk | nul
 }
 
 /**
- * Returns why a replica must not bootstrap: its peer port is exposed without TLS. An empty directory may replace the
- * lost disk of a member whose cluster has no TLS. So the refusal applies only when no such cluster has contacted the
- * replica.
+ * Returns an error if the replica would bootstrap with its peer port exposed without TLS. The start fails with it only
+ * if no existing cluster contacts the replica, because an empty directory may replace the lost disk of a member whose
+ * cluster has no TLS.
  */
 function bootstrapRefusal(options: ResolvedOptions, { address, members }: LocalNode): { refusal: Error } | null {
   const exposed = [address, options.listen ?? address].find(({ host }) => !isLoopback(host))
@@ -281,7 +281,7 @@ function bootstrapRefusal(options: ResolvedOptions, { address, members }: LocalN
   return { refusal: tlsMissing(exposed.host, '; to replace a lost member of an existing cluster, add --no-bootstrap') }
 }
 
-/** @param members null for a learner, which does not use its engine yet */
+/** @param members null for a learner (a replica that waits to be added), which does not use its engine yet */
 function makeEngine(
   platform: Pick<ReplicaPlatform, 'loadEngine'>,
   { engine }: ResolvedOptions,

@@ -20,7 +20,7 @@ const RETRY_MS = 10
 
 /**
  * Submitting a call runs `footprint` and `stamp` of the state machine. Once a burst of calls has taken this many ms,
- * the rest wait, so that the replica handles its peers, and does not take the delay for a pause of its process.
+ * the rest wait, so that the replica can serve its peers, and does not conclude that its process was paused.
  */
 const BURST_MS = 200
 
@@ -37,7 +37,7 @@ export interface CallQueueOptions {
   readonly entry?: Pick<Requests, 'read'>
   readonly clock: Pick<Clock, 'now' | 'after'>
   readonly requestTimeoutMs: number
-  /** Whether the calls must take effect in the order in which they were made. They then share a numbered stream. */
+  /** Whether the calls must take effect in the order in which they were made. They then share a numbered `Stream`. */
   readonly isOrdered: boolean
   /** Whether the replica will never be ready again. */
   readonly hasEnded: () => boolean
@@ -73,7 +73,7 @@ export class CallQueue {
   #calls = 0
   #waiting: Call[] = []
   #stream: Stream | null = null
-  /** The ordered calls that may still execute here, including those that were reported as unknown. */
+  /** The number of ordered calls that are unsettled: they may still execute here, even if reported as `unknown`. */
   #unsettled = 0
   /** The time that submitting has taken in the current burst, in ms. */
   #burstMs = 0
@@ -174,7 +174,7 @@ export class CallQueue {
     if (this.#waiting.push(call) === 1) clock.after(RETRY_MS, () => this.#retry())
   }
 
-  /** Ordered calls are retried only when all others are settled, so that the stream restarts with the oldest one. */
+  /** Waiting calls are retried only when no call is unsettled, so that the stream restarts with the oldest call. */
   #retry(): void {
     const { replica, clock, hasEnded } = this.#options
     const [{ notReady }, nowMs] = [replica, clock.now()]

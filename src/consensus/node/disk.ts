@@ -9,7 +9,7 @@ import { DiskSpace } from '../storage/space.ts'
 import type { OpenInitialState } from './checkpoints/initial-state.ts'
 import type { Space } from './member/space.ts'
 
-/** An open data directory. Implementations: that of {@link openDisk}, and the one in memory of `testCluster`. */
+/** An open data directory. Implementations: that of {@link openDisk}, and the in-memory disk of `testCluster`. */
 export interface Disk {
   readonly directory: Pick<
     DataDirectory,

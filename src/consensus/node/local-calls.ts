@@ -56,7 +56,7 @@ type LocalCallsOptions = CallQueueOptions & { readonly replica: Requests }
 /** The promise API for an application that embeds a replica: each call submits one command and returns its result. */
 export class LocalCalls {
   readonly #options: LocalCallsOptions
-  /** Created by the first call, so that a replica without local calls opens no memory accounts for them. */
+  /** Created by the first call, because each queue opens an account in the replica's memory budget. */
   #queues: Readonly<Record<'writes' | 'reads', CallQueue>> | null = null
   readonly #order = new ReadOrder()
 
@@ -94,8 +94,8 @@ export class LocalCalls {
         return encodeGroup([command], hasSession ? (session as GroupOptions) : undefined)
       })
       const send = () => this.#queue('writes').call(group, { signals })
-      // A write first resubmits the open reads through the log, so that it cannot overtake them. That is skipped on a
-      // replica that has ended: it refuses the write anyway, and would refuse those reads too.
+      // `#order.write` first resubmits the pending reads through the log, so that the write cannot overtake them. That
+      // is skipped once the replica is closed or removed: it refuses the write anyway, and would refuse the reads too.
       const { hasEnded, replica } = this.#options
       return await (hasEnded() && replica.notReady !== null ? send() : this.#order.write(send))
     })
@@ -149,8 +149,9 @@ const NESTED =
 let hasWarned = false
 
 /**
- * Makes a call of a replica, or refuses it if the caller is a state machine. A machine cannot await the refusal, and an
- * unhandled rejection would end the process of every replica, so the first refusal is a process warning instead.
+ * Runs `call`, a request to a replica, or refuses it if a state machine has made it. A machine cannot await the
+ * refusal, and an unhandled rejection would end the process of every replica. So the rejection is marked as handled,
+ * and the first refusal emits a process warning.
  */
 export function unlessInMachine<Result>(call: () => Promise<Result>): Promise<Result> {
   if (!isInMachine()) return call()

@@ -208,13 +208,13 @@ export interface ResolvedOptions
   /** Which cluster a follower follows, and how; null for a member or a learner. */
   readonly follow: FollowSettings | null
   readonly followerSecret: Secrets
-  /** The id of an initial member; null for a learner and a follower. */
+  /** The id of an initial member; null for a learner (a replica started with `join`) and for a follower. */
   readonly id: number | null
   /** The addresses of the initial members, by id; empty for a learner. */
   readonly peers: readonly Address[]
   /** The address at which the peers reach this replica. */
   readonly address: Address
-  /** The address to bind instead; null for none. */
+  /** The address to bind instead of {@link address}; null for none. */
   readonly listen: Address | null
   readonly data: string | null
   /** The server of the peer port; null to choose automatically. */

@@ -46,7 +46,7 @@ const READY_POLL_MS = 10
 /** How long {@link Replica.ready} waits before it warns, and the minimum interval between warnings. */
 const READY_SILENT_MS = 5000
 
-/** The interval at which readiness is checked for the log. */
+/** The interval at which `notReady` is read, because reading it logs any change of the reason. */
 const REASON_MS = 1000
 
 /** The interval between checks for new secrets, and for a new or expiring certificate. */
@@ -64,7 +64,7 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
   readonly #clock: Clock
   readonly #security: Security
   readonly #service: Service
-  // A view from `withSignal` inherits from its replica, so calls must not use private fields.
+  // A view from `withSignal` has its replica as prototype and lacks its `#` fields, so calls use these symbols.
   /** @internal */
   private readonly [CALLS]: LocalCalls
   /** @internal */

@@ -14,7 +14,7 @@ export type Placement = Pick<ResolvedOptions, 'id' | 'peers' | 'address'>
 
 /** The identity of this replica: its id, its address and its peers. */
 export interface LocalNode {
-  /** Null for a learner, whose id is {@link LEARNER_ID}. */
+  /** Null for a learner, a replica that waits to be added to a cluster. Its id is {@link LEARNER_ID}. */
   readonly members: Membership | null
   readonly id: number
   /** The address at which the peers reach this replica. */

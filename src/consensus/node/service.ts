@@ -65,7 +65,7 @@ export interface ServiceOptions
   readonly namedJournal: JournalKind | null
 }
 
-/** The boundary of a replica: all that the servers and the public class `Replica` can ask of a running one. */
+/** All that the servers and the public class `Replica` can ask of a running member. */
 export class ReplicaService implements Service {
   readonly machine: StateMachine
   readonly security: Security
@@ -85,7 +85,7 @@ export class ReplicaService implements Service {
   readonly #readinessLog: ReadinessLog
   /** The version of Node and the platform that each peer has last announced, by id. */
   readonly #runtimes = new Map<number, string | undefined>()
-  /** What was last passed to the log: the text of {@link notReady}, and the warning about membership changes. */
+  /** What was last logged: the text of {@link notReady}, and the warning that the membership cannot be changed. */
   #loggedReason: string | null | undefined
   #loggedWarning: string | null = null
 
@@ -146,7 +146,7 @@ export class ReplicaService implements Service {
       const hasSuccessor = this.notReady === null && !runner.cluster.forWrites.includes(runner.id)
       if (hasSuccessor) epoch = runner.members?.epoch
       if (hasSuccessor || epoch === undefined || runner.isLeaving) return hasSuccessor
-      // No member is ready during a membership change, which is no reason to interrupt the running jobs.
+      // No member is ready during a membership change, so keep waiting instead of disconnecting the clients early.
       return epoch !== runner.members?.epoch || !runner.member.options.epochs.isOpen
     }
     const isMember = () => isRunning() && !runner.isLeaving

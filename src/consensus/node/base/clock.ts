@@ -14,7 +14,7 @@ export const realClock: Clock = {
     return (user + system) / 1000
   },
   accepted: () => accepts.count,
-  // A runtime that does not measure this counts as never idle.
+  // On a JavaScript runtime that does not report idle time, the event loop counts as never idle.
   idle: () => (performance as { nodeTiming?: { idleTime: number } }).nodeTiming?.idleTime ?? 0,
   soon: setImmediate,
   after: (ms, action) => {

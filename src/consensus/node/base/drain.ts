@@ -4,8 +4,8 @@ import { type Clock, pause } from '../../base/clock.ts'
 export const DRAIN_TIMEOUT_MS = 15_000
 
 /**
- * The time for proxies and Sentinel clients to notice that a replica drains, which is to move its clients elsewhere
- * before it stops. A client that left within this time may still return.
+ * A replica drains by moving its clients elsewhere before it stops. This is the time that proxies and Redis Sentinel
+ * clients get to notice the drain. A client that disconnects within this time may still reconnect to this replica.
  */
 export const ANNOUNCE_MS = 2000
 
@@ -19,11 +19,11 @@ const POLL_MS = 20
 const ALONE_POLLS = 8
 
 /**
- * What the ports do in each stage of a drain:
+ * What the ports (the replica's servers for clients) do in each stage of a drain:
  *
  * - `announce`: serve everything, because a client would only reconnect to this replica.
- * - `workers`: close the connection of a job queue's worker when it asks for its next job. A running job may need any
- *   other connection.
+ * - `workers`: close the connection of a job queue's worker when it asks for its next job. Other connections stay open,
+ *   because a running job may need them.
  * - `idle`: close idle connections, whose clients usually notice that before their next request.
  * - `busy`: close each connection between two requests.
  * - `all`: close each connection once its commands in progress have their replies.
@@ -49,13 +49,13 @@ export interface DrainingPort {
   beginDrain(stage: DrainStage): () => boolean
 }
 
-/** Moves the clients of a replica's ports (its servers for clients) to other replicas, before the replica closes. */
+/** Moves the clients of a replica's ports to other replicas, before the replica closes. */
 export class Drain {
   readonly ports: Set<DrainingPort> = new Set()
   hasBegun = false
 
   /**
-   * @param hasSuccessor whether another member can take the clients; if not, the stages before `all` get no time
+   * @param hasSuccessor whether another member can take the clients; if not, the drain skips ahead to the stage `all`
    * @param isMember whether the replica is still running as a member, so that its put-backs can finish
    */
   async run(timeoutMs: number, clock: Clock, hasSuccessor: () => boolean, isMember: () => boolean): Promise<void> {

@@ -1,6 +1,6 @@
 /**
- * Stops the replica with an error. An exception that reached the event loop would end the whole process instead, which
- * may be an application that embeds the replica.
+ * Wrappers that pass the exception of a callback to `fail`, which stops the replica. An exception that reached the
+ * event loop would end the whole process, which may be an application that embeds the replica.
  */
 
 import type { Clock } from '../../base/clock.ts'

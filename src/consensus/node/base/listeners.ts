@@ -1,7 +1,7 @@
 import type { Announcement } from '../../transport/transport.ts'
 import type { BroadcastListener, LossListener } from './requests.ts'
 
-/** The subscriptions of the ports and the library to the events of a replica. They outlive epochs. */
+/** The subscriptions of the servers and the library to a replica's events (`ReplicaEvents`). They outlive epochs. */
 export class Listeners {
   readonly turn = new Topic()
   readonly outage = new Topic<[isCutOff: boolean]>()

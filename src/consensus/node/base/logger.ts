@@ -20,7 +20,7 @@ export function warn(logger: Logger, message: string): void {
 }
 
 /**
- * Returns a logger that never throws, for the option `logger`: lines are logged in the middle of changes of state.
+ * Wraps the option `logger` so that it never throws, because an exception could leave a change of state half done.
  * Throws an `EpaxosError` with code `configuration` if a method is missing.
  */
 export function guardedLogger(given: Logger | undefined): Logger {

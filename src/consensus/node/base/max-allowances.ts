@@ -21,7 +21,7 @@ export class MaxAllowances {
     this.#update()
   }
 
-  /** Returns the work, memory and reply size that one command of a client may use. The state may grow without limit. */
+  /** Returns the work, memory and reply size that one command of a client may use. It does not limit state growth. */
   of({ acceptsLargeReplies }: { readonly acceptsLargeReplies: boolean }): Allowance {
     return acceptsLargeReplies ? this.#large : this.#standard
   }

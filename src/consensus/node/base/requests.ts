@@ -39,11 +39,11 @@ export type GroupResponse =
       readonly outcome: 'done'
       readonly results: Uint8Array
       /**
-       * For `ordered` reads across regions: all took effect before any read that was submitted after them. Otherwise
-       * the client's later reads that are in flight may be out of order.
+       * For `ordered` reads across regions: true if the reads of this group took effect before any read that was
+       * submitted after them. Otherwise, a later read that the client has in flight may have seen an older state.
        */
       readonly precedesLaterReads?: boolean
-      /** For a watch: the {@link Progress.ageMs} of the state if no further change is known, and otherwise null. */
+      /** For a watch: the {@link Progress.ageMs} of the state; null if the response lacks the latest change. */
       readonly ageMs?: number | null
     }
   | {
@@ -54,13 +54,16 @@ export type GroupResponse =
       readonly notReady?: NotReady['kind']
       /**
        * Present if the outcome is unknown and this replica may still execute the group. Call it before the callback
-       * returns: `listener` then gets the final response, when the group has executed or never can. If that outcome is
-       * unknown too, this replica will learn no more.
+       * that got this response returns. `listener` then gets the final response, once the group has executed or never
+       * can. If that outcome is unknown too, this replica will learn no more.
        */
       readonly onSettled?: (listener: Respond) => void
       /** The outcome is unknown, but the group has either executed on other replicas or never will. */
       readonly isSettled?: boolean
-      /** The group has waited too long. A port may resend only the writes that arrived at or after this time, in ms. */
+      /**
+       * Set if the group waited beyond the request timeout, and was refused because it would overwrite a newer write.
+       * The server may resend only those of its writes that arrived at or after this time, in ms.
+       */
       readonly lateMs?: number
     }
 
@@ -100,20 +103,20 @@ export interface Requester {
   /** Whether replies may be as large as `maxReplyBytes`. Otherwise they are also limited to 8 MiB. */
   readonly acceptsLargeReplies: boolean
   /**
-   * The client's part of the memory budget. Its large replies take turns with those of other accounts, and are not
+   * The client's part of the memory budget. Clients take turns to get memory for large replies, and no large reply is
    * built once the account is closed.
    */
   readonly account?: Account
-  /** Whether the port undoes the group if the client gets no results, as for a pop. It may then time out like reads. */
+  /** Whether the port undoes the group, such as a pop, if the client gets no results. The write may then time out. */
   readonly putsBack?: boolean
   /** When the group arrived, in ms, if it may have waited in the port or is sent again. By default it is new. */
   readonly arrivedMs?: number | undefined
   /**
    * Who waits for the group, if not a remote client. The embedding `application` cannot fail over, so it keeps waiting
-   * while the replica is cut off. What the `replica` itself sends is never withdrawn.
+   * while the replica is cut off. A group that the `replica` itself sends is never withdrawn.
    */
   readonly origin?: 'application' | 'replica'
-  /** Whether a group that may write is refused with `bad_command`. By default it goes through the log. */
+  /** Whether a group that may write is refused with `bad_command`, instead of going through the log. */
   readonly onlyReads?: boolean
   /** Whether a read is `ordered`, instead of `linearizable`, if the local state is too old for its staleness bound. */
   readonly isOrdered?: boolean
@@ -127,27 +130,27 @@ export interface Requester {
    * the group is not ordered against others in flight.
    */
   readonly stream?: StreamPlace | undefined
-  /** Once `aborted` is true, the client is gone. If the group then stops at a limit, its other commands are dropped. */
+  /** `aborted` means that the client is gone. If a resource limit then halts the group, the rest of it is dropped. */
   readonly signal?: { readonly aborted: boolean }
   /**
    * Receives the diagnostics that each command reports, at its index in the group, before the response. A command that
-   * executes several times leaves those of its last attempt. Writes of a session have none.
+   * executes several times leaves the diagnostics of its last attempt. Writes of a session report no diagnostics.
    */
   readonly profiles?: unknown[]
-  /** Set by the replica: when a group that waits for a change of epoch arrived, in ms. Its timeout runs from then. */
+  /** Set by the replica if the group waits for a change of epoch: its arrival in ms, from which its timeout runs. */
   readonly sinceMs?: number
   /**
-   * Set by the replica: the group replaces a read that has found expired entries, and goes through the log. It keeps
-   * the time with which that read was stamped.
+   * Set by the replica when it repeats, through the log, a read that has found expired entries. The repeat keeps the
+   * timestamp of the first attempt.
    */
   readonly isRepeat?: boolean
-  /** On a follower (a replica that does not vote): how the client has logged in. Without it, nothing is forwarded. */
+  /** On a follower (a non-voting replica): the client's login, without which no request is forwarded to a member. */
   readonly login?: Login
 }
 
-/** What a client has proved to a follower, which proves the same to a member. It is empty on an open port. */
+/** The credentials that a client has proved to a follower, which logs in to a member with them; empty if none. */
 export interface Login {
-  /** The clients with the same id have proved the same credential, and share a connection. */
+  /** The clients with the same id have proved the same credential, and share a connection to the member. */
   readonly id: object
   readonly secret?: Uint8Array
   readonly user?: string
@@ -169,7 +172,7 @@ export interface FollowerPort {
   admitsNoClient: boolean
   /** The login of the application that embeds the follower. */
   readonly ownLogin: Login
-  /** Whether the members accept this cluster secret of the follower; undefined until a member has been asked. */
+  /** Whether the members accept this secret as the cluster secret; undefined until a member has been asked. */
   verdictOn(secret: Uint8Array): boolean | undefined
   /** Resolves when the state has every write that was acknowledged before the call, or the follower is not ready. */
   catchUp(): Promise<void>
@@ -251,7 +254,7 @@ export type NamedMode = Consistency | 'ordered' | 'local'
 /**
  * A number is a bound in ms. The group reads the local state if that is within the bound and no key may have expired,
  * even on a replica that is not ready. Otherwise it is `linearizable`. It is refused if it may write. For a watch, the
- * bound makes the replica respond so often that the client's view is never older than that.
+ * replica responds often enough that the client's view is never older than the bound.
  */
 export type ReadMode = NamedMode | number
 
@@ -392,7 +395,7 @@ export interface Progress {
 
   /**
    * The staleness bound: the local state may lack writes that were acknowledged in the last `ageMs` ms. Null if
-   * unknown. It includes suspensions of the machine, and a margin for its clock.
+   * unknown. It includes the time for which the host was suspended, and a margin for clock error.
    */
   readonly ageMs: number | null
 }
@@ -402,7 +405,7 @@ export interface NoticeProgress {
   /** The last notice that this replica has broadcast; null if it has none, or may not send yet. */
   readonly last: NoticeId | null
 
-  /** Whether a notice will not be delivered here any more: it was, or it is lost, or it is this member's own. */
+  /** Whether a notice is no longer awaited here: it was delivered, it is lost, or this member has sent it. */
   has(id: NoticeId): boolean
 
   /** Whether a member has shut down cleanly, and all its notices have arrived here. */
@@ -457,16 +460,16 @@ export interface Requests {
   /** Why the replica is not ready; null if it is. One that is not ready serves only `stale` and `min` reads. */
   readonly notReady: NotReady | null
   /**
-   * Whether the replica is not ready because the cluster is changing its epoch, so that failing over would not help, or
-   * because the replica has just begun to repair its files. A change counts for at most `OUTAGE_SILENCE_MS`, after
-   * which clients may have failed over. An outage or a shutdown ends it.
+   * Whether the replica is only briefly not ready, so that requests should wait: the cluster is changing its epoch, or
+   * the replica has just begun to repair its files. It turns false after `OUTAGE_SILENCE_MS`, when clients may have
+   * failed over, and at an outage or a shutdown.
    */
   readonly isChanging: boolean
 
   /**
-   * Calls `resume` once, in a later turn, when the replica {@link isChanging} no more. `resume` gets a refusal if the
-   * replica is not ready, if the change has lasted `limitMs`, or if the account has ended. It must not throw.
-   * {@link submit} and {@link read} wait by themselves.
+   * Calls `resume` once, in a later turn, when {@link isChanging} has become false. `resume` gets a refusal if the
+   * replica is not ready, if the change has lasted `limitMs`, or if the client of `account` has ended its input. It
+   * must not throw. {@link submit} and {@link read} wait by themselves.
    *
    * @param limitMs by default the lesser of 1 s and half of the request timeout, or 0 if this replica is being removed
    */

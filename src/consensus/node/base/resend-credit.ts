@@ -2,9 +2,10 @@
 const MAX_BYTES = 32 << 20
 
 /**
- * Limits the bytes that one pipeline resends to a constant multiple of its size. A pipeline halts when a command
- * exceeds its resource limits, and the commands from there on must be resent. After the first halts, all of them are
- * resent at once. If it keeps halting, each round resends twice as much as the round before has completed.
+ * Limits the bytes that one client's pipeline of commands resends to a constant multiple of its size. A pipeline halts
+ * when a command exceeds its resource limits, and the commands from there on must be resent. The credit from their
+ * arrival pays for resending all of them a few times. Once that credit is spent, each round may resend twice the bytes
+ * that the round before has completed.
  */
 export class ResendCredit {
   /** The bytes that may be resent now. The oldest command may always be resent. */

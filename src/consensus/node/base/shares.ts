@@ -2,8 +2,8 @@ import type { Membership } from '../../../core/protocol/membership.ts'
 import type { Shares } from '../../../core/protocol/messages.ts'
 
 /**
- * The bounds of {@link ClusterShares.noticeBytes}. After notices (broadcasts outside the log) are lost, a Redis port
- * sends several at once. If they did not fit, they would be lost too, and the loss would repeat for ever.
+ * The bounds of {@link ClusterShares.noticeBytes}. After notices (broadcasts outside the log) are lost, the Redis
+ * server sends several at once. If those exceeded the minimum, they would be lost too, and so on for ever.
  */
 const MIN_RETAINED_NOTICE_BYTES = 4 << 10
 const MAX_RETAINED_NOTICE_BYTES = 32 << 20
@@ -11,8 +11,8 @@ const MAX_RETAINED_NOTICE_BYTES = 32 << 20
 /**
  * A share is the memory or disk space that a replica sets aside for one purpose; 0 means no limit. These are the
  * smallest shares among the members, as one replica knows them, across epochs. Every member holds all sessions and
- * retains the whole backlog, so the smallest share binds the cluster. As with the memory limit, a member that is down
- * counts until it is removed, or until this replica restarts.
+ * retains the whole backlog (what lagging members still need), so the smallest share binds the cluster. A member that
+ * is down counts until it is removed, or until this replica restarts.
  */
 export class ClusterShares implements Shares {
   readonly own: Shares
@@ -28,7 +28,7 @@ export class ClusterShares implements Shares {
     this.#update()
   }
 
-  /** The smallest share for the journal. It is computed on each call, because the own share grows with the disk. */
+  /** The smallest share for the journal. It is computed on each call, because this replica's grows with the disk. */
   get journalMib(): number {
     return Math.min(this.own.journalMib || Number.POSITIVE_INFINITY, this.#peerJournalMib)
   }
@@ -38,12 +38,12 @@ export class ClusterShares implements Shares {
     return (this.#peers.get(id) ?? this.own).journalMib || Number.POSITIVE_INFINITY
   }
 
-  /** The memory for the backlog, which is kept for members that lag: the conflict index, and the executed instances. */
+  /** The memory for the backlog: the executed instances, and their entries in the index that finds conflicts. */
   get backlogBytes(): number {
     return this.peerBytes / 2
   }
 
-  /** The memory for batches that wait: for the disk, for their execution, or for a learner. */
+  /** The memory for batches that wait: for the disk, for their execution, or for a replica that is joining. */
   get batchBytes(): number {
     return this.peerBytes / 4
   }

@@ -16,18 +16,17 @@ import type { ClusterShares } from './shares.ts'
  * optional. Parts are called in the order in which the member lists them. A part must not throw because of input from a
  * client or a peer: any exception stops the replica.
  *
- * A single command takes about eight turns across all replicas, each with one thing to do. Timer-driven work therefore
- * belongs in {@link poll}. A member that is otherwise idle calls no hook in a turn that only responds to a peer's
- * proposal.
+ * One command takes about eight turns across all replicas, so turns must be cheap, and timer-driven work belongs in
+ * {@link poll}. A member that is otherwise idle calls no hook in a turn that only responds to a peer's proposal.
  */
 export interface TurnPart {
   /** When the part next has work, in ms; 0 while it has something pending, so that it is called often. */
   readonly dueMs?: number | undefined
   /** If false, {@link turn}, {@link turned} and {@link background} are skipped. */
   readonly hasWork?: boolean
-  /** Passes batched input to the core. Called in each turn, repeatedly while the core produces effects. */
+  /** Passes batched input to the protocol core. Called in each turn, and again for as long as the core has output. */
   turn?(nowMs: number): void
-  /** Called after each turn, and every 25 ms while something is pending. Its responses are sent in the same turn. */
+  /** Called after each turn, and every 25 ms while something is pending. Responses given here are sent at once. */
   turned?(nowMs: number): void
   /** Does a few ms of background work at the end of a turn, after everything has been sent. */
   background?(): void
@@ -61,7 +60,7 @@ export interface PartOptions {
 
 /**
  * What a member offers to all its parts. Each part is given the member, as an interface that lists the options and the
- * siblings that the part uses. A constructor may use only the siblings that were created before it.
+ * other parts that it uses. A constructor may use only the parts that were created before it.
  */
 export interface MemberParts {
   readonly options: PartOptions

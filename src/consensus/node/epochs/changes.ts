@@ -18,7 +18,7 @@ import type { MemoryLimit } from '../limits/memory-limit.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { NodeState } from './node-state.ts'
 
-/** How long a replica needs to leave its own bootstrap after an existing cluster has dialled it, in ms. */
+/** How long a new replica needs to give up bootstrapping a cluster after an existing cluster has dialled it, in ms. */
 const GIVE_WAY_MS = 500
 
 /** A change request. An upgrade has its target version filled in. */
@@ -56,7 +56,7 @@ function typed<Value>(name: string, value: Value, type: 'string' | 'number' | 'b
   throw new EpaxosError(ErrorCode.badChange, `invalid ${name} of a change: must be a ${type}, got ${typeof value}`)
 }
 
-/** The parts that are needed to validate a change, and to ask a learner for its identity. */
+/** The parts that are needed to validate a change, and to probe the learner: the replica that is to be added. */
 export interface ChangeContext {
   readonly node: NodeState
   readonly cluster: ClusterView
@@ -162,7 +162,7 @@ async function learnerOf(
   const claim = await probeTwice(address, context)
   if (claim.replicas === 0) {
     context.memoryLimit.checkLearner(address, claim.memoryLimit)
-    // All members will dial this address. Any other than the learner's own may not reach it from other machines.
+    // All members will dial this address. An alias of the learner's `--join` address may not work from their machines.
     if (claim.address === address) return { address, incarnation: claim.incarnation }
     const message = `the replica at ${address} was started with --join ${claim.address}: use that address`
     throw new EpaxosError(ErrorCode.badChange, message)

@@ -63,7 +63,7 @@ export class ClusterView {
   }
 }
 
-/** The index of a replica in the epoch of `member`. While a new epoch starts, that is still the previous epoch. */
+/** The index of a replica in the membership of `member`, which stays the previous one while a new epoch starts. */
 function rowIn(member: Member, id: number): number {
   return rowOf(member.options.identity.members, id)
 }

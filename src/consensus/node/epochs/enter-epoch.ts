@@ -12,7 +12,7 @@ export interface EnterEpochOptions
   /** The checkpoint of a peer. */
   readonly reader: CheckpointReader
   readonly start: EpochStart
-  /** This replica's records of its own starts and of its peers. */
+  /** This replica's records of its own process starts and of those of its peers. */
   readonly records: readonly MemberRecord[]
 }
 
@@ -35,7 +35,8 @@ export async function enterEpoch({ reader, records, ...options }: EnterEpochOpti
 
 /**
  * Merges what the sender and this replica know of each peer's latest process start. The replica must remember every
- * start that either has seen; otherwise a new member would accept any copy of a data directory (protocol.md §9).
+ * start that either has seen; otherwise a new member would admit a peer that runs on an outdated copy of its data
+ * directory (protocol.md §9).
  *
  * @param given the encoded records of the sender
  * @param sender the id of the sender
@@ -73,12 +74,12 @@ export function knownOfMembers(
   return [...starts, ...known.values()]
 }
 
-/** Strips the sender's own data from a core snapshot: its slot, its open instances and its journal positions. */
+/** Strips from a protocol snapshot the sender's highest own slot, unexecuted instances and journal positions. */
 function executedOnly(parts: Iterator<SnapshotPart>, { members }: Membership, id: number) {
   const first = parts.next().value as Extract<SnapshotPart, { kind: 'head' }>
   const row = members.findIndex((member) => member.id === id)
   const { head } = first
-  // A removed replica has no row and will use no slots.
+  // Each member proposes in the slots of its own row of the log. A removed replica has no row.
   const own = row < 0 ? 0 : Math.max(head.executed[row] as number, ...(head.beyond[row] as readonly number[]))
   const ownHead: SnapshotHead = { ...head, slot: own }
   function* kept(): Generator<SnapshotPart> {

@@ -46,7 +46,7 @@ export class EpochLinks {
   readonly #node: NodeState
   /** While this replica is no member: the highest id under which each peer has dialled it, by cluster and peer. */
   readonly #dialledAs = new Map<string, number>()
-  /** Ids that are in use in later epochs, and can therefore no longer be given to a learner. */
+  /** Ids that are in use in later epochs, and so cannot be given to a learner: a replica that is about to be added. */
   readonly #taken = new Set<number>()
   /** The refusals that this replica has received while it is not a member. */
   readonly #refusals = new Refusals(0)
@@ -128,7 +128,7 @@ export class EpochLinks {
 
   /**
    * Whether the peer is the learner to which this replica sends the state, and so is admitted without checks. Once it
-   * is a member, it is checked like any other peer, because it may be a copy of its directory from before the change.
+   * is a member, it is checked like any other peer: it might run on a copy of its directory from before it was added.
    */
   #expects(claim: Claim): boolean {
     const { role, members } = this.#node

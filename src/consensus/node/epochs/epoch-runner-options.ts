@@ -21,7 +21,7 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
     Pick<MemoryLimitOptions, 'memoryLimitBytes' | 'defaultMemoryLimitBytes'> {
   /** The runner wraps the machine in a `MachineGate`, which blocks access while the state is being replaced. */
   readonly machine: Machine
-  /** The identity in the newest epoch of the data directory, or that of a learner. */
+  /** The identity in the newest epoch of the data directory, or that of a learner, which waits to be added. */
   readonly identity: Identity
   /** How the newest epoch of the data directory has started; null for epoch 0, and for a learner. */
   readonly epochStart: EpochStart | null
@@ -45,7 +45,7 @@ export interface EpochRunnerOptions<Machine extends StateMachine = MachineGate>
   readonly makeEngine: (members: Membership) => Promise<Engine>
 }
 
-/** Derives the nonce by which peers recognize a start. Each epoch and each bootstrap attempt counts as a start. */
+/** Derives the nonce by which peers tell the starts of a replica apart. Each epoch and bootstrap attempt is a start. */
 export function nonceOf({ startNonce }: EpochRunnerOptions, of: number | string): Uint8Array {
   const hash = createHash('sha256').update(startNonce).update(`${of}`).digest()
   return Uint8Array.from(hash.subarray(0, START_NONCE_BYTES))

@@ -52,7 +52,7 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
       throw new EpaxosError(ErrorCode.closed, 'this replica has entered another membership epoch in the meantime')
     }
   }
-  // Read the whole checkpoint first, to detect corruption before this replica freezes its member: stops its votes.
+  // Read the whole checkpoint first, to detect corruption before `giveWay` stops this replica from voting.
   for (const { name } of reader.sections) await inSlices(reader.chunks(name), clock, throwIfAborted)
   throwIfAborted()
   const records = (await node.member?.epochEnd.giveWay(start.members)) ?? []
@@ -62,7 +62,7 @@ export async function follow(options: FollowOptions): Promise<EpochStart | null>
 }
 
 /**
- * Writes the checkpoint as this replica's own. If the checkpoint is unusable, the frozen member resumes. If the disk
+ * Writes the checkpoint as this replica's own. If the checkpoint is unusable, the member resumes voting. If the disk
  * fails, the replica stops, and a restart finds out which epoch the directory is in.
  */
 async function enterOrFail(entering: EnterEpochOptions, { node, failed }: FollowOptions): Promise<void> {

@@ -18,7 +18,7 @@ export interface JoinProcessOptions {
   readonly machine: MachineGate
   readonly sessionLimits?: SessionLimits
   readonly store: CheckpointStore
-  /** Everything in the journal must be durable. It contains at most the peer records of an abandoned bootstrap. */
+  /** Everything in the journal must be durable. It has at most the records of an abandoned attempt to bootstrap. */
   readonly journal: Pick<Journal, 'last'> | null
   readonly send: (peer: number, message: LogAsk) => void
   readonly clock: Clock

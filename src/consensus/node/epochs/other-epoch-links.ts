@@ -26,10 +26,10 @@ export const GUEST_EPOCH = 0xffff_ffff
 
 const POLL_MS = 25
 
-/** How long peers must be ahead before a checkpoint is fetched: this replica may reach their epoch by itself. */
+/** How long peers must be in a later epoch before their checkpoint is fetched: this replica may get there unaided. */
 const AHEAD_MS = 500
 
-/** After this long without a peer of the later epoch, the replica follows other peers to an intermediate epoch. */
+/** After this long without a peer of the latest known epoch, the replica follows peers in an earlier one. */
 const LOST_MS = 5000
 
 /** The decoder needs a membership, but cross-epoch messages do not depend on one, so any will do. */
@@ -40,7 +40,7 @@ export interface OtherEpochLinksOptions {
   readonly transport: Pick<Transport, 'send' | 'buffered'>
   readonly clock: Clock
   readonly logger: Logger
-  /** The epoch of this replica's checkpoints; -1 for a learner, which has none. */
+  /** The epoch of this replica's checkpoints; -1 for a learner (a replica that is joining), which has none. */
   readonly epoch: number
   readonly node: {
     readonly identity: Identity
@@ -52,7 +52,7 @@ export interface OtherEpochLinksOptions {
   readonly ending: () => void
   /** Enters the epoch of the checkpoint. Rejects with `corrupt` or `malformed` if the checkpoint is unusable. */
   readonly enter: (reader: CheckpointReader, clusterId: string) => Promise<void>
-  /** Called for every cross-epoch message. Checkpoint transfer is handled by this class. */
+  /** Called for every cross-epoch message, including those of checkpoint transfers, which this class handles itself. */
   readonly heard: (from: number, message: CheckpointMessage | LogMessage | VersionRequired) => void
   readonly failed: (error: Error) => void
 }
@@ -138,8 +138,8 @@ export class OtherEpochLinks {
 
   /**
    * Follows peers into an epoch between this replica's and the latest known epoch, if no peer of the latest is
-   * connected. The few members that have started the latest may all be down. The others can start it too, but may need
-   * this replica for a quorum.
+   * connected. The few members that have started the latest epoch may all be down. The other members can start that
+   * epoch too, but may need this replica for a quorum in their current epoch.
    */
   #followOthers({ epoch }: Later, nowMs: number): void {
     const claims = [...this.#peers.values()]
@@ -169,7 +169,7 @@ export class OtherEpochLinks {
       this.#options.heard(from, message)
       if (isLogMessage(message) || message.type === MessageType.versionRequired) return
       if (message.type !== MessageType.checkpointAsk) return this.#later?.fetcher.receive(from, message)
-      // A replica whose state differs from a majority's sends no checkpoint: a copy would support the wrong state.
+      // A replica whose state differs from a majority's sends no checkpoint, which would spread the wrong state.
       if (this.#options.node.member?.core.isOutvoted) return
       this.#sender.receive(from, message, NOTHING, this.#options.clock.now())
       this.#startPolling()

@@ -31,7 +31,7 @@ export class RemovedMember {
   readonly #options: RemovedMemberOptions
   readonly #incarnations: Incarnations
   #left = false
-  /** The pending writes, by journal value number. */
+  /** The journal writes that are not durable yet, by their sequence number in the journal. */
   readonly #writing = new Map<number, { readonly resolve: () => void; readonly reject: (error: Error) => void }>()
 
   constructor(options: RemovedMemberOptions) {
@@ -43,7 +43,7 @@ export class RemovedMember {
     })
   }
 
-  /** Records this start durably. No link may be opened before that. */
+  /** Durably records that this process has started. No link may be opened before that. */
   async begin(): Promise<void> {
     const { store, journal, start, logger, failed } = this.#options
     journal.onDurable(
@@ -79,7 +79,7 @@ export class RemovedMember {
 
   #heard(peer: number, { epoch, replicas }: Claim): void {
     const { epochs, start, logger, mayLeave } = this.#options
-    // A learner, which reports 0 replicas, does not count: it has no durable checkpoint yet.
+    // A peer that reports 0 replicas is still joining. It does not count, because it has no durable checkpoint yet.
     if (replicas > 0) epochs.notePeerEpoch(peer, epoch)
     if (this.#left || !epochs.mayLeave) return
     this.#left = true

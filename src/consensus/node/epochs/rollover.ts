@@ -13,7 +13,7 @@ export interface EpochRolloverOptions {
     readonly member: Pick<Member, 'backlog' | 'hasSpace'> | null
   }
   readonly cluster: Pick<ClusterView, 'refusesOf'>
-  /** Whether this replica is sending the state to a learner, or writing it to disk for the first time in this epoch. */
+  /** Whether this replica is sending the state to a joining replica, or writing this epoch's first full checkpoint. */
   readonly isTransferring: () => boolean
   /** Notifies the other members that the epoch must not end yet; they call {@link EpochRollover.postpone}. */
   readonly notifyPeers: () => void
@@ -28,7 +28,7 @@ const LARGE_BYTES = 16 << 20
 
 const POLL_MS = 1000
 
-/** How long a notice of a state transfer postpones rollovers. It spans several polls, as notices may be lost. */
+/** How long a peer's report of a state transfer postpones rollovers. It spans several polls, as reports may be lost. */
 const POSTPONE_MS = 3000
 
 /** The delay after a failed rollover. */
@@ -60,14 +60,14 @@ interface Rejoin extends Progress {
 const DOWN: Rejoin = { minInstances: Number.POSITIVE_INFINITY, sinceMs: 0, atMs: Number.NEGATIVE_INFINITY }
 
 /**
- * Bounds the backlog: what the other members retain for one that is down (protocol.md §11). Above the limit, or when it
- * fills its memory, they start the next epoch with the same members, which drops the backlog. No member is removed: the
- * one that was down returns through a checkpoint of the current epoch. Every member decides this independently, and the
- * first proposal wins.
+ * Bounds the backlog: what the other members retain for one that is down (protocol.md §11). When the backlog exceeds
+ * `limitBytes` or the memory set aside for it, they start the next epoch with the same members, which drops the
+ * backlog. No member is removed: the one that was down returns through a checkpoint of the current epoch. Every member
+ * decides this independently, and the first proposal wins.
  *
  * A rollover would restart any state transfer, so it is postponed while a transfer makes progress. Each member notifies
- * the others of the transfers that it sees. The wait ends, as overdue, before the backlog fills the journal's share of
- * the disk.
+ * the others of the transfers that it sees. Before the backlog fills the disk space that is set aside for the journal,
+ * the rollover becomes overdue, and stops waiting.
  */
 export class EpochRollover {
   readonly #options: EpochRolloverOptions
@@ -144,7 +144,7 @@ export class EpochRollover {
     if (!(kept.needsRollover || this.#exceedsLimit(kept.bytes)) || far.length === 0 || node.notReady !== null) return
     if (this.#isRunning || nowMs < this.#retryMs) return
     for (const [peer, atMs] of this.#notices) {
-      // A rollover would abort the checkpoint without which a healthy peer cannot trim its full journal.
+      // A peer that refuses writes but does not lag may need its checkpoint to trim its journal. Do not abort that.
       const isFull = cluster.refusesOf(peer) === Refuses.writes && !far.some(({ id }) => id === peer)
       if (nowMs - atMs <= POSTPONE_MS && (isFull || !isOverdue)) return
     }

@@ -4,8 +4,9 @@ import type { PendingUpgrade, PendingUpgradeStore } from '../../storage/pending-
 import type { Logger } from '../base/logger.ts'
 
 /**
- * All members must also have been up for this part of the delay, without a break. So the upgrade does not start in the
- * middle of a deployment, or as soon as a cluster is back that was stopped for a day.
+ * All members must also have been up without a break for this fraction of the delay of an automatic upgrade
+ * (`afterMs`). So the upgrade does not start in the middle of a deployment, or right after the restart of a cluster
+ * that was stopped for a day.
  */
 const STEADY_PART = 1 / 100
 

@@ -25,8 +25,8 @@ import {
 import { SharedCheckpoint } from './shared-checkpoint.ts'
 
 /**
- * The size limit of the log of executed instances: about 290,000 writes of 100 bytes. It also takes at most an eighth
- * of the memory budget.
+ * The size limit of the log of executed instances that is kept for followers (non-voting read replicas): about 290,000
+ * writes of 100 bytes. The log also takes at most an eighth of the memory budget.
  */
 const MAX_LOG_BYTES = 32 << 20
 
@@ -49,7 +49,7 @@ export const MAX_FOLLOWERS = 64
 const PACE_MS = 10
 const HEARTBEAT_MS = 100
 
-/** A member that has not been ready for this many heartbeats sends its followers away. */
+/** A member that has not been ready for this many heartbeats ends the streams of its followers. */
 const NOT_READY_BEATS = 10
 
 /** A checkpoint that no follower loads is kept for this long, for the next follower. */
@@ -76,7 +76,7 @@ export interface FollowerFeedOptions {
   readonly node: { readonly notReady: NotReady | null }
   readonly clock: Clock
   readonly memoryBudget: MemoryBudget
-  /** Makes the ports send their responses. */
+  /** Makes the replica's servers flush their responses. */
   readonly flush: () => void
 }
 
@@ -156,7 +156,7 @@ export class FollowerFeed {
     this.#followers.clear()
   }
 
-  /** Handles a request of a connection that may follow. `respond` is called exactly once. */
+  /** Handles a request from a connection that is authorized to follow. `respond` is called exactly once. */
   request(group: Uint8Array, respond: Respond, account: Account): void {
     try {
       const request = decodeFollowRequest(group)
@@ -254,7 +254,7 @@ export class FollowerFeed {
     if (nowMs - this.#askedMs > KEEP_MS) this.reset()
     if (this.#streams > 0) {
       this.#send('heartbeat')
-      // Followers learn their age from this member's quorum reads, and an idle member starts none unless it is woken.
+      // Followers learn how stale they are from this member's quorum reads. An idle member starts none until woken.
       if (notReady === null) this.#member.arm()
     } else if (isUnfit) this.#options.flush()
   }

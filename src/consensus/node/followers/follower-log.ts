@@ -4,7 +4,7 @@ import { ENTRY_HEADER_BYTES, type Entry, type Position, writeEntry } from './mes
 
 /**
  * The usual size of a segment of the log; a larger entry has its own. A follower's stream starts at the beginning of a
- * segment, so a follower that moves to this member gets up to this much that it already has.
+ * segment, so a follower (a read replica) that switches to this member may receive up to this many bytes twice.
  */
 const SEGMENT_BYTES = 256 << 10
 

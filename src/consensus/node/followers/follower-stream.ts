@@ -4,10 +4,10 @@ import { type Respond, refusalBy } from '../base/requests.ts'
 import type { Segment } from './follower-log.ts'
 import { encodePiece, MAX_CREDITS, type Piece } from './messages.ts'
 
-/** Nothing is sent to a follower whose connection holds this much. */
+/** Nothing is sent to a follower whose connection has this many bytes buffered. */
 const MAX_UNREAD_BYTES = 1 << 20
 
-/** One call of {@link FollowerStream.send} ends after the piece that exceeds this. */
+/** One call of {@link FollowerStream.send} stops once it has sent this many bytes. */
 const SEND_BYTES = 512 << 10
 
 export const EVICTED = new EpaxosError(ErrorCode.notFound, 'the log of this member lacks what the follower needs')
@@ -21,8 +21,9 @@ export interface SourceState {
 }
 
 /**
- * What one follower is sent: the log from a segment on, and beside it a checkpoint if the follower has no state. Each
- * request of the follower is a credit: its response is one piece of the stream.
+ * What one follower (a read replica) is sent: the member's log of executed instances from a segment on, and beside it a
+ * checkpoint if the follower has no state. Each request of the follower is a credit: its response is one piece of the
+ * stream.
  */
 export class FollowerStream {
   /** The pieces of the checkpoint that are left; null if there are none. */
@@ -57,8 +58,8 @@ export class FollowerStream {
   }
 
   /**
-   * Sends what there is, as far as the credits and the connection allow. Returns the bytes. Throws an `EpaxosError` if
-   * the stream cannot continue.
+   * Sends the pending pieces, as far as the credits and the connection allow. Returns the number of bytes. Throws an
+   * `EpaxosError` if the stream cannot continue.
    *
    * @param isHeartbeat sends a piece even if there is nothing new
    */
@@ -107,8 +108,8 @@ export class FollowerStream {
   }
 
   /**
-   * Returns when the follower sent the last request that arrived before `freshMs`. No duration is measured here, so
-   * the age of a follower is true however fast this clock runs.
+   * Returns when the follower sent the last request that arrived before `freshMs`. The follower computes its staleness
+   * from that time on its own clock, so the rate of the member's clock does not matter.
    */
   #confirm(freshMs: number): number | null {
     const count = this.#unconfirmed.findLastIndex(({ arrivedMs }) => arrivedMs < freshMs) + 1

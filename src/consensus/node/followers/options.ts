@@ -30,7 +30,7 @@ export interface FollowSettings {
   readonly secret: Secrets
   readonly ca: string | null
   readonly login: NonNullable<FollowOptions['followLogin']> | null
-  /** What the members' status calls it. */
+  /** The name under which the members list this follower in their status. */
   readonly name: string
   /** Whether a member is reached through TLS. */
   readonly usesTls: boolean
@@ -68,13 +68,13 @@ export function followSettings(options: FollowOptions & OtherOptions, secret: Se
   return { urls: [...urls], secret, ca, login: login && { ...login }, name: nameOf(advertise), usesTls }
 }
 
-/** Followers on different hosts may have the same loopback URL. */
+/** A loopback URL gets the host name added, because followers on different hosts may have the same one. */
 function nameOf(advertise = ''): string {
   const url = URL.parse(advertise)
   return url !== null && isOnLoopback(url) ? `${advertise} on ${hostname()}` : advertise || hostname()
 }
 
-/** What two URLs of one client port have in common. */
+/** Normalises a URL to its host, port and path prefix, so that two URLs of one client port compare equal. */
 function placeOf(text = ''): string | undefined {
   const url = URL.parse(text)
   return url?.host.replace(/^localhost\b/, '127.0.0.1').concat(url.pathname.replace(/(\/client)?\/?$/, ''))

@@ -7,8 +7,8 @@ import type { Segment } from './follower-log.ts'
 import type { EpochInfo, Piece } from './messages.ts'
 
 /**
- * After a checkpoint for followers, a member waits with the next for this many times as long as the last took, and for
- * at least {@link MIN_REST_MS}.
+ * After a checkpoint for followers (read replicas), a member rests before it takes another: for this many times as long
+ * as the checkpoint took, and for at least {@link MIN_REST_MS}.
  */
 const REST_FACTOR = 9
 const MIN_REST_MS = 10_000
@@ -16,7 +16,7 @@ const MIN_REST_MS = 10_000
 /** The sections of a checkpoint that a follower gets. The others are specific to a member. */
 const SECTIONS = [...MACHINE_SECTIONS, 'sessions']
 
-/** A checkpoint that all loading followers share, for as long as the log has what has executed since. */
+/** A checkpoint that all loading followers share, while the member's log for followers has all that executed since. */
 export class SharedCheckpoint {
   /** The checkpoint contains all that had executed before this segment. */
   readonly segment: Segment

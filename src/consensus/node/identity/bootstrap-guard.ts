@@ -14,7 +14,7 @@ export const LISTEN_MS = 3000
 /** A member that has not dialled for this long is considered gone. */
 const GONE_MS = 10_000
 
-/** This long after the first dial, all live members have dialled twice, so the warning counts them correctly. */
+/** The warning about a lost directory says how many members are up. It waits this long for all of them to dial. */
 const SETTLED_MS = 2500
 
 const POLL_MS = 100
@@ -29,7 +29,7 @@ export interface BootstrapRules {
   readonly refusal?: Error
 }
 
-/** Returns the identity as that of a member; null for a learner, which has no membership. */
+/** Returns the identity as that of a member; null for a learner, which waits to be added to a cluster. */
 export function asMember(identity: Identity): MemberIdentity | null {
   const { members } = identity
   return members === null ? null : { ...identity, members }
@@ -37,8 +37,8 @@ export function asMember(identity: Identity): MemberIdentity | null {
 
 /**
  * Returns the initial identity of a replica with a new directory. It starts as a learner if it must not bootstrap, or
- * if it would bootstrap alone and therefore immediately. A single replica on port 0 need not wait, because no cluster
- * can know its address.
+ * if it is the only initial member, whose bootstrap would finish before an existing cluster could dial it. A single
+ * replica on port 0 need not wait, because no cluster can know its address.
  */
 export function firstOf(identity: Identity, { initialMember, refusal }: BootstrapRules): Identity {
   const isAlone = initialMember?.members.members.length === 1 && parseAddress(initialMember.address).port !== 0
@@ -184,7 +184,7 @@ export class BootstrapGuard {
     if (initialMember === null || isLearning() || silentMs < (this.#wasDialled ? GONE_MS : LISTEN_MS)) return
     if (refusal !== undefined) return this.#contact.reject(refusal)
     // A cluster of one would serve clients at once, beside the cluster that has dialled. A larger cluster needs all its
-    // members for the bootstrap, and any member that has kept its disk refuses it.
+    // members for the bootstrap, and any of them that has kept its disk refuses this replica.
     if (this.#wasDialled && initialMember.members.members.length === 1) return
     this.#waits = false
     this.#stopTimer()

@@ -9,7 +9,7 @@ import type { Incarnations } from './incarnations.ts'
 interface HandshakesParts extends Pick<MemberParts, 'fail'> {
   readonly options: Pick<PartOptions, 'logger'> & {
     readonly identity: { readonly members: Membership }
-    /** Set if the replica can wait to be added instead. Refusals before the bootstrap then do not stop it. */
+    /** Set if the replica can wait to be added to a cluster. Refusals before the bootstrap then do not stop it. */
     readonly bootstrapGuard?: BootstrapRules
   }
   readonly incarnations: Incarnations
@@ -191,7 +191,8 @@ export class Refusals {
 
   /**
    * Like {@link #byOwn}, before the bootstrap, when a replica has no cluster of its own. If more than f peers of one
-   * cluster, and at least two, know its id with a different directory, it is their member and has lost its disk.
+   * cluster, and at least two, know this replica's id with a different directory, this replica is their member and has
+   * lost its disk.
    */
   #bySome(): [number, Refused][] | null {
     for (const [, { clusterId }] of this.#latest) {

@@ -27,12 +27,13 @@ interface IncarnationsParts {
 
 /**
  * The durable record of the members: the incarnation (the random id) of each member's data directory, and its latest
- * start. A member that has lost its votes, or runs on a copy of a directory, is refused (protocol.md §9).
+ * start: the number and the nonce of the last process that ran on it. A member that has lost its votes, or runs on a
+ * copy of a directory, is refused (protocol.md §9).
  *
  * - A PEER record is durable before the peer is admitted. The PEER records of all members determine the cluster id.
- * - A MET record means that a peer reported the same id, so it has the same records durably. With a MET for every
- *   member, the cluster is bootstrapped: every member that votes from then on is known to all. A replica that learns of
- *   the bootstrap from one member needs nothing from the others, because that member has met them all.
+ * - A MET record means that a peer reported the same cluster id, so it has the same PEER records durably. With a MET
+ *   for every member, the cluster is bootstrapped: every member that votes from then on is known to all. A replica that
+ *   learns of the bootstrap from one member needs nothing from the others, because that member has met them all.
  *
  * Later epochs list the incarnations of all their members, so they need no MET records (protocol.md §11).
  */
@@ -169,10 +170,10 @@ export class Incarnations {
     const { epoch } = this.#identity.members
     if (claim.epoch > epoch) return this.#refusalOfLater(peer, claim)
     if (epoch > 0) return this.#refusalInLater(peer, claim)
-    // A learner cannot join epoch 0: the epoch that adds a member lists it.
+    // A learner (a replica that waits to be added) can only become a member of a later epoch.
     if (isLearner(claim)) return 'unknown'
-    // Every member has admitted a bootstrapped peer and knew all members at that time. So a replica with no cluster id,
-    // or with a different one, is not a member of the peer's cluster.
+    // A peer is bootstrapped only once every member of its cluster has the cluster id. So if this replica has no
+    // cluster id, or a different one, it is not a member of the peer's cluster.
     if (claim.bootstrapped && claim.clusterId !== this.#clusterId) return 'foreign'
     const known = this.#known.get(peer)
     if (known === undefined) return null
@@ -198,7 +199,7 @@ export class Incarnations {
     if (incarnation === null) return isOurs && peer < this.#identity.members.nextId ? null : 'unknown'
     if (!isSame(incarnation, claim.incarnation)) return 'amnesiac'
     const known = this.#known.get(peer)
-    // If this directory has already started as a member, a learner with its incarnation is an outdated copy.
+    // If this peer's directory has already started as a member, a learner with its incarnation is an outdated copy.
     if (isLearner(claim)) return known === undefined ? null : 'copy'
     if (!claim.bootstrapped && claim.epoch > 0) return 'foreign'
     return known !== undefined && this.#isOlder(known, claim) ? 'copy' : null
@@ -228,10 +229,10 @@ export class Incarnations {
   }
 
   /**
-   * Whether the claim comes from an outdated copy. A later start must list the earlier one: the start number alone
-   * proves nothing, because a copy that is restarted repeatedly also counts up. And the record of a later start must
-   * have a higher journal number than any that the earlier starts reported as durable. Journal numbers are not compared
-   * within one start, whose handshakes and heartbeats can be reordered.
+   * Whether the peer runs on an outdated copy of its directory. A later start must list the nonce of the known start:
+   * the start number alone proves nothing, because a copy that is restarted repeatedly also counts up. And the record
+   * of a later start must have a higher journal number than any that the earlier starts reported as durable. Journal
+   * numbers are not compared within one start, whose handshakes and heartbeats can be reordered.
    */
   #isOlder(known: PeerRecord, claim: Claim): boolean {
     const { start, journal } = claim

@@ -14,8 +14,8 @@ import type { Identity } from '../../transport/transport.ts'
 
 /**
  * Checks that the data directory can be used. A directory that has data but no membership has lost its checkpoint, and
- * with it the votes of its member (protocol.md §9). A directory with the checkpoint of another one lacks its votes too.
- * Throws an `EpaxosError` with code `corrupt` or `foreign_directory`.
+ * with it the votes of its member (protocol.md §9). A directory whose checkpoint was copied from another directory
+ * lacks those votes too. Throws an `EpaxosError` with code `corrupt` or `foreign_directory`.
  */
 export function assertOwnDirectory(
   { members, id, incarnation }: Identity,

@@ -7,13 +7,13 @@ import type { ClusterShares } from '../base/shares.ts'
 import type { TurnPart } from '../base/turn-part.ts'
 import { NoticeLog } from './notice-log.ts'
 
-/** A peer that may lack a notice (a broadcast outside the log) is asked what it has at this interval. */
+/** A peer that may lack a notice (a broadcast outside the log) is asked this often for its status: what it has. */
 const ASK_MS = 100
 
 /** A notice that a third member has reported, and that is still missing after this time, is requested from it. */
 const RELAY_AFTER_MS = 150
 
-/** After this time, a member that fails to relay a notice is replaced, and a notice that no peer offers is lost. */
+/** After this time, another relay is chosen for a missing notice, or the notice is lost if no peer offers it. */
 const GIVE_UP_MS = 1000
 
 /** Notices are retained for at most this long, not counting the time before this process could send. */
@@ -22,7 +22,7 @@ export const RETAIN_MS = 30_000
 /** A link with more unsent bytes than this gets no more notices, so that they do not delay replication to its peer. */
 const MAX_UNSENT_BYTES = 4 << 20
 
-/** This much may be sent on a full link whenever all earlier notices are acknowledged, so that none starves. */
+/** This much may be sent on a full link whenever all earlier notices are acknowledged, so that no peer starves. */
 const MIN_WINDOW_BYTES = 64 << 10
 
 export interface NoticeExchangeOptions {
@@ -63,14 +63,14 @@ class Peer {
   readonly id: number
   readonly row: number
   isLinked = false
-  /** From its latest status: how much it has of the notices of each origin, by the origin's id. */
+  /** From its latest status: how much it has of each member's notices, by the id of that member, their origin. */
   positions = new Map<number, NoticePosition>()
   /** The number of the last notice that was sent to it, by origin. */
   readonly sent = new Map<number, number>()
   /** The request for its status that has no response yet, and what had been sent before it. */
   request: { readonly number: number; readonly sent: ReadonlyMap<number, number> } | null = null
   nextRequestMs = 0
-  /** The number of its request that needs a response; 0 for none. */
+  /** The number of the peer's request for a status that still needs a response; 0 for none. */
   respondsTo = 0
 
   constructor(id: number, row: number) {
@@ -78,7 +78,7 @@ class Peer {
     this.row = row
   }
 
-  /** The number of the last notice of the log that the peer has acknowledged. */
+  /** The number of the last notice in `log` that the peer has acknowledged. */
   acknowledged(origin: number, log: NoticeLog): number {
     const position = this.positions.get(origin)
     return position?.start === log.start ? position.last : 0
@@ -110,7 +110,7 @@ export class NoticeExchange implements TurnPart {
   readonly #peers = new Map<number, Peer>()
   /** When this process became a member. Earlier notices are not delivered: a previous process may have done that. */
   #sinceMs = 0
-  /** When this process could first send. A learner may have waited for minutes. */
+  /** When this process could first send, which for a joining replica may be minutes after its start. */
   #sendsSinceMs = 0
   #requests = 0
 
@@ -162,7 +162,7 @@ export class NoticeExchange implements TurnPart {
       : { origin: (this.#host as NoticeHost).options.identity.id, start, number: last }
   }
 
-  /** Whether a notice will not be delivered here any more: it was delivered, is lost, or is this member's own. */
+  /** Whether a notice is no longer awaited here: it was delivered, it is lost, or this member has sent it. */
   has({ origin, start, number }: NoticeId): boolean {
     const identity = this.#host?.options.identity
     if (identity === undefined || origin === identity.id || rowOf(identity.members, origin) < 0) return true
@@ -292,7 +292,7 @@ export class NoticeExchange implements TurnPart {
       const dueMs = relay === null ? sinceMs + RELAY_AFTER_MS : Math.max(sinceMs, relay.sinceMs) + GIVE_UP_MS
       if (id !== origin && id !== relay?.id && nowMs >= dueMs) log.relay = { id, sinceMs: nowMs }
     } else if (nowMs >= Math.max(sinceMs, log.availableMs) + GIVE_UP_MS) {
-      // The peer's oldest notices are skipped too: under overload it would drop them before it could send them.
+      // Skip the notices that the peer still has too: under overload, it would drop them before it could send them.
       log.skipTo(last, nowMs)
       log.relay = id === origin ? null : { id, sinceMs: nowMs }
       this.#options.lost(origin, false)
@@ -303,7 +303,7 @@ export class NoticeExchange implements TurnPart {
   #sendNotices({ options, frames }: NoticeHost, origin: number, log: NoticeLog, nowMs: number): void {
     const { id, members } = options.identity
     if (log.dropped === log.last) return
-    // Notices leave half of a link's queue to the batches.
+    // Notices may fill only half of a link's send queue. The rest is for replication.
     const maxBytes = Math.min(this.#options.shares.linkBytes(members.members.length) / 2, MAX_UNSENT_BYTES)
     const receivers = []
     for (const peer of this.#peers.values()) {
@@ -357,7 +357,7 @@ export class NoticeExchange implements TurnPart {
     this.dueMs = Math.min(this.dueMs, expiryMs())
   }
 
-  /** Drops the oldest notices of the largest log while the memory is exceeded. Each log keeps its latest notice. */
+  /** Drops the oldest notices of the largest log while `noticeBytes` is exceeded. Each log keeps its latest notice. */
   #evict(): void {
     while (this.bytes > this.#options.shares.noticeBytes) {
       let largest: NoticeLog | null = null
