@@ -40,7 +40,8 @@ export interface FailoverHandlers {
   notReady(connection: Connection): void
   /**
    * Called when waiting for a connection would not help, for one of two reasons:
-   * - `unauthorized`: most replicas have rejected the credentials for a whole request timeout.
+   * - `unauthorized`: for a whole request timeout, most replicas have rejected the credentials, or all given URLs have
+   *   while no other was reachable.
    * - `foreign_cluster`: no URL leads to this cluster, and all given URLs lead to another. After the timeout, one known
    *   URL that leads to another cluster is enough.
    */
@@ -65,9 +66,11 @@ export class Failover {
   /** Connections that are no longer used but still have pending requests. */
   readonly #retired = new Set<Connection>()
   #order: string[]
-  /** Replicas that have rejected the credentials since the last successful connection. */
-  readonly #refusing = new Set<string>()
-  /** Null unless most replicas reject the credentials. It becomes final if a replica still does so at `finalMs`. */
+  /** The attempts that have failed since the last successful connection. */
+  #failures = 0
+  /** When each replica has last rejected the credentials since that connection. */
+  readonly #refusedMs = new Map<string, number>()
+  /** Null unless the cluster rejects the credentials. It is final once it has done so again after `finalMs`. */
   #refusal: { readonly error: EpaxosError; readonly finalMs: number; isFinal: boolean } | null = null
   /** The number of attempts to connect since the last successful request. */
   #tries = 0
@@ -203,6 +206,7 @@ export class Failover {
     } catch (error) {
       if (!(error instanceof EpaxosError)) throw error
       this.lastError = error
+      this.#failures++
       if (error.code === ErrorCode.unauthorized) this.#onRefused(url, error)
       this.#urls.tried(url, error.code === ErrorCode.foreignCluster)
       return false
@@ -210,10 +214,20 @@ export class Failover {
   }
 
   #onRefused(url: string, error: EpaxosError): void {
-    if (this.#refusing.add(url).size <= this.#order.length / 2) return
     const nowMs = this.#platform.now()
+    this.#refusedMs.set(url, nowMs)
+    if (!this.#isRefusedSince(Number.NEGATIVE_INFINITY)) return
     this.#refusal ??= { error, finalMs: nowMs + this.#timeoutMs, isFinal: false }
-    this.#refusal.isFinal = nowMs >= this.#refusal.finalMs
+    const { finalMs } = this.#refusal
+    // Each replica has its own secrets, but it asks a quorum before it rejects a password.
+    this.#refusal.isFinal ||= this.#options.user === undefined ? this.#isRefusedSince(finalMs) : nowMs >= finalMs
+  }
+
+  /** The given URLs suffice once all others have failed, because those may be hidden behind a proxy. */
+  #isRefusedSince(sinceMs: number): boolean {
+    const refusing = [...this.#refusedMs].filter(([, ms]) => ms >= sinceMs).map(([url]) => url)
+    if (refusing.length > this.#order.length / 2) return true
+    return this.#failures >= this.#order.length && this.#urls.given.every((url) => refusing.includes(url))
   }
 
   async #connect(url: string): Promise<Connection> {
@@ -224,7 +238,8 @@ export class Failover {
 
   #use(connection: Connection, isFailback = false): void {
     this.current = connection
-    this.#refusing.clear()
+    this.#failures = 0
+    this.#refusedMs.clear()
     this.#refusal = null
     this.#since = { ms: this.#platform.now(), isFailback }
     this.clusterId = connection.clusterId
@@ -292,7 +307,7 @@ export class Failover {
     this.#idles = !isWanted && (refusal === null || this.#options.user === undefined)
     const jitter = 0.5 + 0.5 * this.#platform.random()
     let pauseMs = jitter * Math.min(FIRST_PAUSE_MS * 2 ** rounds, this.#idles ? MAX_IDLE_PAUSE_MS : MAX_PAUSE_MS)
-    if (refusal !== null && this.#options.user !== undefined) {
+    if (refusal !== null && this.#options.user !== undefined && this.#refusedMs.has(this.#order[0] as string)) {
       const untilFinalMs = refusal.isFinal ? Number.POSITIVE_INFINITY : refusal.finalMs - this.#platform.now()
       pauseMs = Math.max(pauseMs, Math.min(jitter * REFUSED_PAUSE_MS, Math.ceil(untilFinalMs) + 1))
     }

@@ -32,7 +32,7 @@ const ANY_HOSTS = ['0.0.0.0', '[::]']
 
 /** The known replicas: those that were given, and those learned from them. */
 export class ReplicaUrls {
-  readonly #given: readonly string[]
+  readonly given: readonly string[]
   /** Maps each discovered URL to the epoch (the number of the membership) in which it was last reported. */
   readonly #learned = new Map<string, number>()
   /** The latest epoch that a replica has reported. */
@@ -44,18 +44,18 @@ export class ReplicaUrls {
 
   /** Throws an `EpaxosError` with code `configuration`. */
   constructor(urls: readonly string[]) {
-    this.#given = [...new Set(urls.map(socketUrl))]
-    if (this.#given.length === 0) throw new EpaxosError('configuration', 'at least one replica URL is required')
+    this.given = [...new Set(urls.map(socketUrl))]
+    if (this.given.length === 0) throw new EpaxosError('configuration', 'at least one replica URL is required')
   }
 
   /** All URLs, the given ones first. */
   get all(): string[] {
-    return [...this.#given, ...this.#learned.keys()]
+    return [...this.given, ...this.#learned.keys()]
   }
 
   /** Whether every given URL led to another cluster when it was last tried. */
   get allForeign(): boolean {
-    return this.#given.every((url) => this.#foreign.has(url))
+    return this.given.every((url) => this.#foreign.has(url))
   }
 
   /** Whether any URL led to another cluster when it was last tried, and none has led to the right one since. */
@@ -78,14 +78,14 @@ export class ReplicaUrls {
     const found = urls.map((text) => learnable(text, from)).filter((url) => url !== null)
     if (urls.length > 0 && found.length === urls.length) this.#learned.clear()
     for (const url of found) {
-      if (this.#given.includes(url) || this.#rejected.has(url)) continue
+      if (this.given.includes(url) || this.#rejected.has(url)) continue
       if (this.#learned.has(url) || this.#hasCapacity()) this.#learned.set(url, epoch)
     }
   }
 
   /** Whether another URL fits, if necessary after evicting one of an earlier epoch. */
   #hasCapacity(): boolean {
-    if (this.#given.length + this.#learned.size < MAX_URLS) return true
+    if (this.given.length + this.#learned.size < MAX_URLS) return true
     const [old] = [...this.#learned].find(([, epoch]) => epoch < this.#epoch) ?? []
     return old !== undefined && this.#learned.delete(old)
   }
@@ -99,7 +99,7 @@ export class ReplicaUrls {
   tried(url: string, isForeign: boolean): void {
     if (isForeign) this.#foreign.add(url)
     else this.#foreign.delete(url)
-    if (!isForeign || this.#given.includes(url)) return
+    if (!isForeign || this.given.includes(url)) return
     this.#learned.delete(url)
     if (this.#rejected.size < MAX_URLS) this.#rejected.add(url)
   }
