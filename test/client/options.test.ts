@@ -33,9 +33,19 @@ test('several URLs in one string are refused as that', async () => {
   const lists = [`${url},${url}`, `${url}/,${url}/`, `${url}/ ${url}/`, `${url}/;${url}`, `${url}/,`, `${url},b:7001`]
   for (const list of lists)
     await rejects(connect(list), ['configuration', /must be one URL; pass several as an array/], list)
-  await (await connect(`${url.replace('//', '//ann:a,b@')}\n`)).close()
+  await (await connect(`${url}\n`)).close()
   for (const path of ['/eu,west', '/my cluster', '/to/http://replica:7001'])
     await rejects(connect(`${url}${path}`), ['unreachable', /except one that a proxy removes/], path)
+})
+
+test('a login in a URL is refused, and not shown', async () => {
+  const refusal = /^invalid replica URL: must have no login; pass user and password as options$/
+  for (const login of ['ann:hidden', 'ann', ':hidden', 'ann:a,b']) {
+    const url = replicas.url(0).replace('//', `//${login}@`)
+    await rejects(connect(url), ['configuration', refusal], login)
+    await rejects(connect([replicas.url(0), url]), ['configuration', refusal], login)
+    await rejects(Connection.open(url), ['configuration', refusal], login)
+  }
 })
 
 test('a query in a URL is refused, and not shown', async () => {

@@ -13,15 +13,16 @@ export function socketUrl(text: string): string {
   const protocol = url?.protocol.replace(/^http/, 'ws')
   if (url === null || (protocol !== 'ws:' && protocol !== 'wss:') || isUrlList(text)) {
     const rule = isUrlList(text) ? 'one URL; pass several as an array' : 'like ws://127.0.0.1:7001'
-    throw new EpaxosError('configuration', `invalid replica URL: must be ${rule}, got ${shownAddress(String(text))}`)
+    throw invalid(`be ${rule}, got ${shownAddress(String(text))}`)
   }
-  if (url.search !== '')
-    throw new EpaxosError(
-      'configuration',
-      'invalid replica URL: must have no query; pass options such as secret to connect',
-    )
+  if (url.username !== '' || url.password !== '') throw invalid('have no login; pass user and password as options')
+  if (url.search !== '') throw invalid('have no query; pass options such as secret to connect')
   const path = url.pathname.replace(/\/$/, '')
   return `${protocol}//${url.host}${path.endsWith(PATH) ? path : path + PATH}`
+}
+
+function invalid(rule: string): EpaxosError {
+  return new EpaxosError('configuration', `invalid replica URL: must ${rule}`)
 }
 
 /** The client keeps at most this many learned replicas. */
