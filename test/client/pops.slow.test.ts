@@ -132,4 +132,28 @@ test('it ends when the credentials are rejected', async () => {
   assert.is(popping.state, 'unauthorized unknown')
 })
 
+test('its timeout spares later writes, even if its signal aborts when it is read, like that of a lock', async () => {
+  await using all = await open()
+  const { cluster, gate, db, view, stop } = all
+  gate.set('unreachable')
+  // The client checks deadlines every 50 ms from this call on, so the next two calls time out together.
+  followed(db.get('first'))
+  await cluster.sleep(10)
+  const endMs = cluster.now + requestTimeoutMs
+  const isAborted = () => {
+    if (cluster.now >= endMs) stop.abort()
+    return cluster.now >= endMs
+  }
+  Object.defineProperty(stop.signal, 'aborted', { get: isAborted })
+  followed(view.list('list').shift())
+  await cluster.sleep(0.1)
+  followed(view.put('beside', ''))
+  await cluster.sleep(requestTimeoutMs - 100)
+  const later = followed(db.increment('n'))
+  await cluster.sleep(200)
+  gate.set('open')
+  await cluster.sleep(requestTimeoutMs)
+  assert.is(later.state, '1')
+})
+
 test.run()

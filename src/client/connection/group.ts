@@ -43,6 +43,8 @@ export interface PendingCommand {
   isAwaited: boolean
   /** When the caller of a {@link POP} stops waiting, after an abort or a close. Until then there is no limit. */
   endMs?: number
+  /** The signal that a {@link POP} has outlasted. */
+  outlasted?: AbortSignal | undefined
   /** Called with the result as a view that is valid until this returns. */
   readonly done: (result: Uint8Array) => void
   readonly fail: (error: CommandError) => void

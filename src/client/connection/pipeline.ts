@@ -72,8 +72,9 @@ function failureOf(
   Kind: typeof CommandError,
 ): CommandError {
   const outcome = mayHaveRun && !entry.reads ? 'unknown' : 'refused'
-  const aborted = entry.mode === POP ? firstAborted(entry.signals ?? NO_SIGNALS) : undefined
-  return aborted === undefined ? new Kind(reason.code, outcome, reason.message) : abortedBy(aborted, outcome)
+  // This must not check the signals: that of a lock can abort when it is read, which changes the open groups.
+  const { outlasted } = entry
+  return outlasted === undefined ? new Kind(reason.code, outcome, reason.message) : abortedBy(outlasted, outcome)
 }
 
 /**
@@ -269,7 +270,7 @@ export class Pipeline {
       const { mayHaveRun } = group
       if (aborted.length > 0 && !mayHaveRun) this.#replace(group, group.without(isAborted))
       for (const entry of aborted) {
-        if (mayHaveRun && entry.mode === POP) this.#limitWait(entry)
+        if (mayHaveRun && entry.mode === POP) this.#limitWait(entry, signal)
         else entry.fail(abortedBy(signal, mayHaveRun && !entry.reads ? 'unknown' : 'refused'))
       }
     }
@@ -278,7 +279,8 @@ export class Pipeline {
     this.#flushSoon()
   }
 
-  #limitWait(pop: PendingCommand): void {
+  #limitWait(pop: PendingCommand, signal?: AbortSignal): void {
+    pop.outlasted ??= signal
     pop.endMs ??= this.#platform.now() + this.#options.requestTimeoutMs
   }
 

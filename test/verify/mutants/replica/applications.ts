@@ -136,8 +136,8 @@ export const APPLICATIONS: readonly Mutant[] = [
   }),
   mutant('application: an aborted pop of the library drops its element', 'pops', {
     file: 'client/connection/pipeline.ts',
-    from: 'if (mayHaveRun && entry.mode === POP) this.#limitWait(entry)',
-    to: 'if (mayHaveRun && entry.mode === POP && entry.reads) this.#limitWait(entry)',
+    from: 'if (mayHaveRun && entry.mode === POP) this.#limitWait(entry, signal)',
+    to: 'if (mayHaveRun && entry.mode === POP && entry.reads) this.#limitWait(entry, signal)',
   }),
   mutant('application: a lease outlasts its key', 'leases', {
     file: 'client/leases/lease.ts',
