@@ -1,3 +1,4 @@
+import { runInNewContext } from 'node:vm'
 import { suite } from 'uvu'
 import * as assert from 'uvu/assert'
 import { type Client, connect, type Mirror } from '../../src/client/index.ts'
@@ -57,6 +58,8 @@ test('collections and long strings have no value, and bytes that are not UTF-8 s
     assert.equal([contents(text), text.getBytes('a/hash')], [{ 'a/hash': null, 'a/long': null }, null])
     bytes.getBytes(one)?.fill(0)
     assert.equal([bytes.getBytes(one), bytes.get(other), bytes.has('bþ')], [other, '\ufeffé', false])
+    // Jest runs tests in another realm.
+    assert.ok(bytes.has(runInNewContext('Uint8Array.of(98, 0xfe)')))
     assert.equal(bytes.keysBytes(), [one, other])
     for (const read of [() => bytes.get(one), () => [...bytes], () => bytes.keys()]) throws(read, 'malformed')
   }))
@@ -96,6 +99,18 @@ test('`updates` misses no change while its consumer is busy, and ends with its s
     mirror.close()
     assert.equal(await slow, [undefined, '3'])
     assert.is(mirror.get('k'), '3')
+  }))
+
+test('`return` ends `updates` at once, as `Readable.from` requires, and the mirror goes on', () =>
+  withFar(async (db, cluster) => {
+    const mirror = db.mirror('k')
+    const updates = mirror.updates()
+    await updates.next()
+    const ending = Promise.all([updates.next(), updates.return()]).then(([{ done }]) => done)
+    assert.is(await Promise.race([ending, cluster.sleep(1)]), true)
+    await db.put('k', '1')
+    await cluster.advance(100)
+    assert.is(mirror.get('k'), '1')
   }))
 
 test('an error ends `ready` and `updates`, and is the cause of later lookups that throw', () =>

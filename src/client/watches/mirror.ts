@@ -1,7 +1,7 @@
-import { type Abortable, firstAborted, NO_SIGNALS, onAbort } from '../../consensus/base/abort.ts'
+import { type Abortable, firstAborted, onAbort, type Signals } from '../../consensus/base/abort.ts'
 import { onlySignal } from '../../consensus/execution/arguments.ts'
-import type { ChangeBatch, Watch, WatchOptions } from '../../consensus/execution/watch.ts'
-import { latin1 } from '../../core/base/bytes.ts'
+import { type ChangeBatch, closingOnReturn, type Watch } from '../../consensus/execution/watch.ts'
+import { isBytes, latin1 } from '../../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { utf8 } from '../../store/encoding/calls.ts'
 import type { Bytes } from '../../store/encoding/commands.ts'
@@ -12,8 +12,6 @@ export interface MirrorOptions extends Abortable {
    * stays within the bound while the cluster is healthy, at the price of up to 50 requests a second.
    */
   readonly maxAgeMs?: number
-  /** With `stale`, the mirror is ready without a quorum, and may then lack writes that were acknowledged before. */
-  readonly consistency?: NonNullable<WatchOptions['consistency']>
 }
 
 /** Keys and values are text if they are UTF-8, so that a lookup decodes nothing. The value is null if it is omitted. */
@@ -105,8 +103,13 @@ export class Mirror implements Iterable<[key: string, value: string | null]> {
    * iteration ends on `break`, when the signal aborts, or when the mirror is closed. If an error has ended the mirror,
    * such as `unauthorized`, it rejects with that.
    */
-  async *updates(options?: Abortable): AsyncGenerator<this, void, undefined> {
-    const signals = onlySignal('updates', options, NO_SIGNALS)
+  updates(options?: Abortable): AsyncGenerator<this, void, undefined> {
+    const returned = new AbortController()
+    const signals = onlySignal('updates', options, [returned.signal])
+    return closingOnReturn({ close: () => returned.abort() }, this.#updates(signals))
+  }
+
+  async *#updates(signals: Signals): AsyncGenerator<this, void, undefined> {
     for (let seen = 0; firstAborted(signals) === undefined;) {
       if (this.#end?.error !== undefined) throw this.#end.error
       if (this.#end !== null) return
@@ -115,8 +118,8 @@ export class Mirror implements Iterable<[key: string, value: string | null]> {
         yield this
         continue
       }
-      const { promise, resolve } = Promise.withResolvers<unknown>()
-      const wake = () => resolve(null)
+      const { promise, resolve } = Promise.withResolvers<void>()
+      const wake = () => resolve()
       const stopListening = onAbort(signals, wake)
       this.#waiting.add(wake)
       await promise
@@ -178,9 +181,10 @@ export class Mirror implements Iterable<[key: string, value: string | null]> {
   }
 
   #valueOf(key: Bytes): Bytes | null | undefined {
-    const isBytes = typeof key === 'string' || key instanceof Uint8Array
-    const entry = isBytes ? this.#covered().get(typeof key === 'string' ? key : idOf(compact(key))) : undefined
-    if (entry !== undefined || (isBytes && latin1(bytesOf(key)).startsWith(this.#prefix))) return entry?.[1]
+    if (typeof key === 'string' || isBytes(key)) {
+      const entry = this.#covered().get(typeof key === 'string' ? key : idOf(compact(key)))
+      if (entry !== undefined || latin1(bytesOf(key)).startsWith(this.#prefix)) return entry?.[1]
+    }
     const why = 'invalid key: must be a string or a Uint8Array that starts with the prefix of the mirror'
     throw new CommandError(ErrorCode.badCommand, 'refused', why)
   }
