@@ -4,7 +4,7 @@ import { CommandError, EpaxosError, ErrorCode } from '../core/base/errors.ts'
 import { type EmbeddedReplica, IN_PROCESS, type InProcessEnd, type InProcessPort } from '../store/base/in-process.ts'
 import { Client } from './client.ts'
 import { type ConnectOptions, openParts } from './connect.ts'
-import { type Platform, systemPlatform } from './connection/platform.ts'
+import { MAX_TIMER_MS, type Platform, systemPlatform } from './connection/platform.ts'
 import type { Socket } from './connection/socket.ts'
 
 const OPTIONS = ['session', 'firstRequest', 'requestTimeoutMs', 'clusterId'] as const
@@ -16,7 +16,7 @@ export type InProcessOptions = Pick<ConnectOptions, (typeof OPTIONS)[number]>
 const URL_IN_PROCESS = 'ws://in-process'
 
 /** There is no other replica to fail over to, and a silent replica means that this process is busy. */
-const ONE_REPLICA: ConnectOptions = { learn: false, silenceMs: Number.POSITIVE_INFINITY, openTimeoutMs: 2 ** 31 - 1 }
+const ONE_REPLICA: ConnectOptions = { learn: false, silenceMs: Number.POSITIVE_INFINITY, openTimeoutMs: MAX_TIMER_MS }
 
 /** Connects to a replica in this process once it is ready. The client closes with the replica. */
 export async function connectInProcess<Machine>(

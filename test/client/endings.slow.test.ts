@@ -99,6 +99,24 @@ test('a wait does not stand behind what its own lost request has taken', async (
   }
 })
 
+test('a waiter whose acquisition has lost its response keeps the minimum hold time', async () => {
+  await using all = await open()
+  const { cluster, gate, other } = all
+  await using db = await gate.connect({ requestTimeoutMs: 1000 })
+  const holder = await other.lock('x')
+  const taking = db.lock('x', { ttlMs: 5000, minHoldMs: 600_000 })
+  await cluster.sleep(100)
+  const watch = cluster.replica(0).watch('locks/x/holder')
+  await watch.ready
+  void holder.release()
+  for await (const { type } of watch) if (type === 'put') break
+  gate.set('unreachable')
+  await cluster.sleep(2000)
+  gate.set('open')
+  await taking
+  assert.ok(((await other.ttl('locks/x/holder')) as number) > 590_000)
+})
+
 test('a stream ends at its signal, even within a batch', async () => {
   await using all = await open()
   await Promise.all(['a', 'b', 'c'].map((key) => all.db.put(key, '')))

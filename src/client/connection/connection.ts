@@ -16,7 +16,7 @@ import { unpoolBacklog } from '../../consensus/transport/backlog.ts'
 import { EpaxosError, ErrorCode, type Outcome, reasonOf } from '../../core/base/errors.ts'
 import { frames } from '../../core/codec/frame.ts'
 import { ClientHandshake } from './handshake.ts'
-import { type Platform, systemPlatform } from './platform.ts'
+import { MAX_TIMER_MS, type Platform, systemPlatform } from './platform.ts'
 import { bytesOf, type ClientTls, type Socket } from './socket.ts'
 import { socketUrl } from './urls.ts'
 
@@ -69,9 +69,6 @@ const PING_FRACTION = 3 / 8
 const MAX_CONNECT_STEPS = 7
 
 const NO_COMMANDS = encodeGroup([])
-
-/** A timer with a longer delay fires immediately. */
-const MAX_TIMER_MS = 2 ** 31 - 1
 
 interface Pending {
   readonly bytes: number

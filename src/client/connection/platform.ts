@@ -1,6 +1,9 @@
 import { type Runtime, systemRuntime } from '../../consensus/base/runtime.ts'
 import { openSocket } from './socket.ts'
 
+/** A timer with a longer delay fires immediately. */
+export const MAX_TIMER_MS = 2 ** 31 - 1
+
 /** All that the client library takes from its environment, so that tests can replace it. */
 export interface Platform extends Runtime {
   readonly openSocket: typeof openSocket

@@ -1,6 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import type { Runtime, Timer } from '../../consensus/base/runtime.ts'
+import { DRIFT } from '../../consensus/base/staleness.ts'
 import { built } from '../../consensus/execution/arguments.ts'
 import type { Watch, WatchOptions } from '../../consensus/execution/watch.ts'
 import { type CommandError, EpaxosError, ErrorCode } from '../../core/base/errors.ts'
@@ -55,12 +56,6 @@ export interface LeaseStore {
 
 /** A key may expire this much early, because the replicas' clocks differ. */
 const EARLY_MS = 200
-
-/**
- * The lease assumes that the clock of this client is slower than the cluster's by at most this fraction: a time
- * daemon may slew it by 10 %, which the client cannot detect, and it drifts by 0.1 %.
- */
-const DRIFT = 0.101
 
 export const MAX_TTL_MS = 86_400_000
 
@@ -199,7 +194,7 @@ export class Lease {
 
   /** How many more ms the lock is certainly held without another renewal; 0 or less once it is lost. */
   get leftMs(): number {
-    // Measured on the local clock: the TTL started after the request was sent.
+    // Measured on the local clock, which may be slower than the cluster's. The TTL started after the request was sent.
     const { ttlMs } = this.#claim
     return ttlMs * (1 - DRIFT) - EARLY_MS - this.#since.ms
   }
@@ -274,9 +269,14 @@ export class Lease {
   }
 }
 
-/** Deletes the key if it has this value. Best effort: it expires anyway. */
+/** The transaction that deletes the key if it has this value. */
+export function freeing(key: string, value: string): Transaction {
+  return { if: [{ key, equals: value }], then: [{ delete: key }] }
+}
+
+/** Best effort: the key expires anyway. */
 export async function free(store: LeaseStore, key: string, value: string): Promise<void> {
-  await store.transaction({ if: [{ key, equals: value }], then: [{ delete: key }] }).catch(() => {})
+  await store.transaction(freeing(key, value)).catch(() => {})
 }
 
 /** Patches the signal so that `checkExpiry` runs before every check of whether it is aborted. */

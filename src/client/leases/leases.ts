@@ -15,7 +15,7 @@ import { hexOf } from '../../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { utf8 } from '../../store/encoding/calls.ts'
 import { type Bytes, valueBytes } from '../../store/encoding/commands.ts'
-import { type Platform, systemPlatform } from '../connection/platform.ts'
+import { MAX_TIMER_MS, type Platform, systemPlatform } from '../connection/platform.ts'
 import { clientClosed, retrying } from '../connection/retries.ts'
 import { Ephemeral, type EphemeralOptions } from './ephemeral.ts'
 import { type Claim, Elapsed, Lease, type LeaseKeys, type LeaseStore, leaseKeys, MAX_TTL_MS } from './lease.ts'
@@ -89,8 +89,6 @@ const LOCK_OPTIONS = ['ttlMs', 'waitMs', 'signal', 'onRetry']
 
 const DEFAULT_TTL_MS = 10_000
 const MIN_TTL_MS = 1000
-/** The maximum delay of a timer. */
-const MAX_WAIT_MS = 2 ** 31 - 1
 
 /** A closing client gives each release at least this long, even if the key may have expired already. */
 const CLOSING_MS = 500
@@ -220,8 +218,8 @@ export class Leases {
     Kind: new (...args: ConstructorParameters<typeof Lease>) => Kind,
   ): Promise<Kind> {
     checkMs('ttlMs', ttlMs, MIN_TTL_MS, MAX_TTL_MS)
-    if (waitMs !== undefined) checkMs('waitMs', waitMs, 0, MAX_WAIT_MS)
-    checkMs('minHoldMs', minHoldMs, 0, MAX_WAIT_MS)
+    if (waitMs !== undefined) checkMs('waitMs', waitMs, 0, MAX_TIMER_MS)
+    checkMs('minHoldMs', minHoldMs, 0, MAX_TIMER_MS)
     checkType('onRetry', onRetry, 'function')
     const signals = signal === undefined ? others : including(others, signal)
     const [store, runtime] = [this.#storeFor(signals), this.#platform]

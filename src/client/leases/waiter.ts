@@ -4,8 +4,9 @@ import { latin1 } from '../../core/base/bytes.ts'
 import { CommandError, ErrorCode } from '../../core/base/errors.ts'
 import { type OperationResult, type TransactionResponse, utf8 } from '../../store/encoding/calls.ts'
 import type { Operation } from '../../store/encoding/commands.ts'
+import { MAX_TIMER_MS } from '../connection/platform.ts'
 import { clientClosed, isRejection, isTransient, retrying } from '../connection/retries.ts'
-import { type Acquisition, type Claim, dequeuing, Elapsed, free, MAX_TTL_MS, taking } from './lease.ts'
+import { type Acquisition, type Claim, dequeuing, Elapsed, free, freeing, MAX_TTL_MS, taking } from './lease.ts'
 import { RENEWALS } from './renewals.ts'
 
 /** The minimum interval between two checks of an expiring key. */
@@ -16,9 +17,6 @@ const FIRST_CHECK_MS = 500
 
 /** If the lock is free, even a waiter with a short `waitMs` gives the others this long to record their predecessors. */
 const PLACING_MS = 1000
-
-/** The maximum delay of a timer. */
-const MAX_TIMER_MS = 2 ** 31 - 1
 
 /** The predecessor of a waiter that finds no key `last`, although others may be waiting. No waiter has this id. */
 const UNKNOWN = '?'
@@ -170,10 +168,8 @@ export class Waiter {
       limitWait(0, error)
       this.#events.onRetry(error as CommandError)
       // The failed request may have queued this waiter, or taken the lock. A new waiter would wait behind either.
-      const freeing = { if: [{ key: keys.holder, equals: value }], then: [{ delete: keys.holder }] }
-      await this.#retrying(() =>
-        Promise.all([{ then: dequeuing(keys, id) }, freeing].map((each) => store.transaction(each))),
-      )
+      const cleanup = [{ then: dequeuing(keys, id) }, freeing(keys.holder, value)]
+      await this.#retrying(() => Promise.all(cleanup.map((each) => store.transaction(each))))
       return null
     } finally {
       limit?.cancel()
@@ -229,7 +225,7 @@ export class Waiter {
     if (seen === null || textOf(seen[0]) !== value || !isRecent()) {
       this.throwIfGivenUp()
       since = new Elapsed(runtime)
-      const taking = joined === null ? this.#taking : [this.#stay(key, value)]
+      const taking = joined === null ? this.#taking : [{ put: key, value, ttlMs: this.#holderTtlMs }]
       const { succeeded, results } = await store.transaction({
         if: [joined === null ? { key, absent: true } : { key, equals: value }],
         then: [...taking, ...dequeuing(keys, id), ...this.#withdrawing, ...state.map((get) => ({ get }))],
@@ -306,9 +302,12 @@ export class Waiter {
     return new CommandError(ErrorCode.held, 'refused', `${this.#options.name} is held by another client`)
   }
 
+  get #holderTtlMs(): number {
+    return Math.max(this.#options.ttlMs, this.#options.minHoldMs)
+  }
+
   get #taking(): Operation[] {
-    const { keys, value, ttlMs, minHoldMs } = this.#options
-    return taking(keys, value, Math.max(ttlMs, minHoldMs))
+    return taking(this.#options.keys, this.#options.value, this.#holderTtlMs)
   }
 
   get #withdrawing(): Operation[] {

@@ -7,7 +7,7 @@ import { notANumber } from './input.ts'
 import type { Runtime } from './runtime.ts'
 
 /** A time daemon may slew a clock by 10 %, which no process can detect, and a clock drifts by 0.1 %. */
-const DRIFT = 0.101
+export const DRIFT = 0.101
 
 /** The two clocks of a process may differ by this much between two readings, because the wall clock is rounded. */
 const ROUNDING_MS = 2
