@@ -3,7 +3,7 @@ import * as assert from 'uvu/assert'
 import { Failover } from '../../src/client/connection/failover.ts'
 import { systemPlatform } from '../../src/client/connection/platform.ts'
 import { ReplicaUrls } from '../../src/client/connection/urls.ts'
-import { EpaxosError } from '../../src/core/base/errors.ts'
+import { EpaxosError, type ErrorCode } from '../../src/core/base/errors.ts'
 import { KeyValueStore } from '../../src/index.ts'
 import { IN_PROCESS } from '../../src/store/base/in-process.ts'
 import { testCluster } from '../../src/testing/index.ts'
@@ -19,10 +19,12 @@ interface Scene {
   readonly learned?: string
   /** The hosts that reject the credentials at a time. The others are unreachable. */
   rejecting(ms: number): string
+  /** The code of a rejection; `unauthorized` by default. */
+  code?(ms: number): ErrorCode
 }
 
 /** Resolves with the time of the first report, and the times of the rejected logins. */
-async function dial(login: object, { given, learned = '', rejecting }: Scene) {
+async function dial(login: object, { given, learned = '', rejecting, code }: Scene) {
   await using cluster = await testCluster({ machine: () => new KeyValueStore(), replicas: 1 })
   const startMs = cluster.now
   const seen = { reportedMs: Number.POSITIVE_INFINITY, loginsMs: [] as number[] }
@@ -30,7 +32,7 @@ async function dial(login: object, { given, learned = '', rejecting }: Scene) {
     const ms = cluster.now - startMs
     if (!rejecting(ms).includes(new URL(url).host)) throw new EpaxosError('unreachable', url)
     seen.loginsMs.push(ms)
-    throw new EpaxosError('unauthorized', url)
+    throw new EpaxosError(code?.(ms) ?? 'unauthorized', url)
   }
   const platform = { ...systemPlatform, ...cluster.replica(0)[IN_PROCESS]().runtime, openSocket }
   const urlsOf = (hosts: string) => [...hosts].map((host) => `ws://${host}`)
@@ -40,7 +42,8 @@ async function dial(login: object, { given, learned = '', rejecting }: Scene) {
     wanted: () => true,
     up() {},
     notReady() {},
-    rejected() {
+    rejected(why) {
+      assert.is(why.code, 'unauthorized')
       seen.reportedMs = Math.min(seen.reportedMs, cluster.now - startMs)
     },
   })
@@ -83,5 +86,16 @@ test('it goes on if all reject a secret for a moment, and then only one, while t
   const rejecting = (ms: number) => (ms < requestTimeoutMs / 4 ? 'abc' : 'b')
   assert.is((await dial({ secret: 's' }, { given: 'abc', rejecting })).reportedMs, Number.POSITIVE_INFINITY)
 })
+
+for (const [name, code, isReported] of [
+  ['reject it, and then delay it', (ms: number) => (ms === 0 ? 'unauthorized' : 'timeout'), true],
+  ['have too many failed logins', () => 'busy' as const, true],
+  ['are only slow', () => 'timeout' as const, false],
+] as const)
+  test(`a password is ${isReported ? 'reported and seldom retried' : 'not reported'} if replicas ${name}`, async () => {
+    const scene = { given: 'abc', rejecting: () => 'abc', code }
+    const { reportedMs, loginsMs } = await dial({ user: 'ann', password: 'p' }, scene)
+    assert.equal([reportedMs < 2 * requestTimeoutMs, loginsMs.length <= 12], [isReported, isReported])
+  })
 
 test.run()

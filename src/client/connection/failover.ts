@@ -207,16 +207,26 @@ export class Failover {
       if (!(error instanceof EpaxosError)) throw error
       this.lastError = error
       this.#failures++
-      if (error.code === ErrorCode.unauthorized) this.#onRefused(url, error)
+      if (error.code === ErrorCode.unauthorized || this.#isThrottled(url, error)) this.#onRefused(url, error)
       this.#urls.tried(url, error.code === ErrorCode.foreignCluster)
       return false
     }
   }
 
-  #onRefused(url: string, error: EpaxosError): void {
+  /**
+   * After a few wrong passwords from this address, a replica delays logins beyond the timeout of a handshake, and then
+   * refuses them as `busy`. It exempts a password that it has accepted from here, so this one is most likely wrong.
+   */
+  #isThrottled(url: string, { code }: EpaxosError): boolean {
+    if (this.#options.user === undefined) return false
+    return code === ErrorCode.busy || (code === ErrorCode.timeout && this.#refusedMs.has(url))
+  }
+
+  #onRefused(url: string, { message }: EpaxosError): void {
     const nowMs = this.#platform.now()
     this.#refusedMs.set(url, nowMs)
     if (!this.#isRefusedSince(Number.NEGATIVE_INFINITY)) return
+    const error = new EpaxosError(ErrorCode.unauthorized, message)
     this.#refusal ??= { error, finalMs: nowMs + this.#timeoutMs, isFinal: false }
     const { finalMs } = this.#refusal
     // Each replica has its own secrets, but it asks a quorum before it rejects a password.
