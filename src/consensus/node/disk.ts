@@ -1,6 +1,9 @@
 import { rm } from 'node:fs/promises'
+import { EpaxosError, ErrorCode } from '../../core/base/errors.ts'
+import { clusterVersionOf, OWN_CLUSTER_VERSION, serves } from '../../core/protocol/cluster-version.ts'
 import type { CheckpointStore } from '../storage/checkpoints.ts'
-import type { DataDirectory } from '../storage/directory.ts'
+import { type DataDirectory, LEARNER_ID } from '../storage/directory.ts'
+import { InspectedDirectory } from '../storage/inspected.ts'
 import type { Journal, JournalKind } from '../storage/journal.ts'
 import { openCheckpoints } from '../storage/lmdb-checkpoints.ts'
 import { type PendingUpgradeStore, pendingUpgradeIn } from '../storage/pending-upgrade.ts'
@@ -34,10 +37,15 @@ export interface Disk {
   readonly isNew: boolean
 }
 
-/** Opens the journal and the checkpoints of a data directory. On failure, closes them and the directory. */
-export async function openDisk(directory: DataDirectory): Promise<Disk> {
+/**
+ * Opens the journal and the checkpoints of a data directory. On failure, closes them and the directory.
+ *
+ * @param mayUpgrade false refuses, before any write, a directory whose format is too old to serve clients
+ */
+export async function openDisk(directory: DataDirectory, mayUpgrade = true): Promise<Disk> {
   const opened: { close(): Promise<void> }[] = [directory]
   try {
+    if (!mayUpgrade) await refuseUnserved(directory)
     const journal = await directory.openJournal()
     opened.unshift(journal)
     const checkpoints = await openCheckpoints(directory.checkpointsPath)
@@ -54,6 +62,27 @@ export async function openDisk(directory: DataDirectory): Promise<Disk> {
   } catch (error) {
     for (const one of opened) await one.close()
     throw error
+  }
+}
+
+async function refuseUnserved({ path, owner, requiredVersion }: DataDirectory): Promise<void> {
+  if (serves(OWN_CLUSTER_VERSION, requiredVersion)) return
+  // A learner records the oldest format, and replaces it only after it has written its first checkpoint as a member.
+  if (owner.id === LEARNER_ID && !(await hasUnservedCheckpoint(path))) return
+  const why = `has format ${requiredVersion.format}, which this release must upgrade at once, and without a rollback`
+  const todo = 'copy the directories of all members, and start without --upgrade-after never (upgradeAfterMs: Infinity)'
+  const message = `data directory ${path} ${why}: ${todo}, or upgrade one release at a time`
+  throw new EpaxosError(ErrorCode.foreignDirectory, message)
+}
+
+/** Whether the newest checkpoint has a format that is too old to serve clients. It is read without a write. */
+async function hasUnservedCheckpoint(path: string): Promise<boolean> {
+  const files = await InspectedDirectory.open(path)
+  try {
+    const newest = files.checkpoints.at(-1)
+    return newest !== undefined && !serves(OWN_CLUSTER_VERSION, clusterVersionOf(files.checkpoint(newest).header))
+  } finally {
+    files.close()
   }
 }
 

@@ -22,7 +22,11 @@ export interface ReplicaPlatform {
   readonly random: () => number
   randomBytes(count: number): Uint8Array
   loadEngine(replicas: number): Promise<Engine>
-  /** Opens or creates the data directory, with its journal and checkpoints. See `DataDirectory.open`. */
+  /**
+   * Opens or creates the data directory, with its journal and checkpoints.
+   *
+   * @param mayUpgrade false refuses a directory that this binary would serve only after an automatic upgrade
+   */
   openDisk(path: string, owner: Owner, journal: JournalKind, mayUpgrade?: boolean): Promise<Disk>
   chooseServer(wanted: ServerKind | null): Promise<ChosenServer>
   /** Rejects if the address of the replica shows that its id is wrong. */
@@ -37,7 +41,8 @@ const SYSTEM: ReplicaPlatform = {
   random: Math.random,
   randomBytes,
   loadEngine: (replicas) => loadEngine({ replicas }),
-  openDisk: async (...args) => openDisk(await DataDirectory.open(...args)),
+  openDisk: async (path, owner, journal, mayUpgrade = true) =>
+    openDisk(await DataDirectory.open(path, owner, journal), mayUpgrade),
   chooseServer,
   assertOwnMachine,
   transport: (links) => new WebSocketTransport(links),
