@@ -276,7 +276,8 @@ export class Replica<Machine extends StateMachine = AnyMachine> {
    * Runs a read-only command on the local state, which may lack writes that other replicas have acknowledged. The
    * replica need not be ready. The command may see the state between two commands of a batch, but never a partly
    * applied command. Throws a `CommandError` (`refused`): `not_ready` during journal replay, before the bootstrap,
-   * while a peer's checkpoint is loaded and after {@link close}; another code if the command is invalid or writes.
+   * while a peer's checkpoint is loaded, in a format that is too old to serve clients, and after {@link close}; another
+   * code if the command is invalid or writes.
    */
   readStale(command: Uint8Array): Uint8Array {
     const result = this.#service.readStale(command)

@@ -128,9 +128,12 @@ export function checkQuorum(members: Membership, next: Membership, cluster: Clus
 function addressConflict({ members }: Membership, cluster: ClusterView): string | null {
   for (const { id, address } of members) {
     const reported = cluster.reportOf(id)?.address ?? address
-    if (reported === address && !isAnyHost(parseAddress(reported).host)) continue
-    const contradiction = `replica ${id} reports the address ${reported}, but is configured here as ${address}`
-    return `${contradiction}: restart it with the address that all other members use for it, and --listen if needed`
+    const isWildcard = isAnyHost(parseAddress(reported).host)
+    if (reported === address && !isWildcard) continue
+    const problem = isWildcard
+      ? `replica ${id} has the wildcard address ${reported}`
+      : `replica ${id} reports the address ${reported}, but is configured here as ${address}`
+    return `${problem}: restart it with the address that all other members use for it, and --listen if needed`
   }
   return null
 }
