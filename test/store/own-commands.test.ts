@@ -113,7 +113,7 @@ test('a value that is returned unchanged keeps its bytes, and notifies no watche
 
 test('a call marks the WATCH of a key that it changes', () => {
   const store = new Store()
-  const watch = store.store.watch([{ key: Buffer.from('a'), unchanged: new Uint8Array(0) }])
+  const watch = store.store.watch(Buffer.from('a'))
   store.call('set', 'b', 1)
   assert.not.ok(watch.hasChanged)
   store.call('set', 'a', 1)

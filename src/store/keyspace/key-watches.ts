@@ -6,17 +6,17 @@ export interface WatchedKey {
   readonly unchanged: Uint8Array
 }
 
-/** Keys that a client has read, and intends to change only if no other client changes them first. */
+/** A key that a client has read, and intends to change only if no other client changes it first. */
 export class KeyWatch {
-  /** True if at least one key has changed on this replica, even if it was changed back. */
+  /** True if the key has changed on this replica, even if it was changed back. */
   hasChanged = false
-  /** The keys as Latin-1 strings. */
-  readonly keys: readonly string[]
+  /** The key as a Latin-1 string. */
+  readonly key: string
   /** Called on each change. The callback must neither change the store nor throw. */
   readonly onChange: (() => void) | null
 
-  constructor(keys: readonly Uint8Array[], onChange: (() => void) | null = null) {
-    this.keys = keys.map((key) => latin1(key))
+  constructor(key: Uint8Array, onChange: (() => void) | null = null) {
+    this.key = latin1(key)
     this.onChange = onChange
   }
 }
@@ -42,28 +42,24 @@ export class KeyWatches {
   /** Notifies the watch of changes until {@link remove} is called. */
   add(watch: KeyWatch): void {
     const byKey = this.#mapOf(watch)
-    for (const key of watch.keys) {
-      const watches = byKey.get(key)
-      if (watches === undefined) byKey.set(key, new Set([watch]))
-      else watches.add(watch)
-    }
+    const watches = byKey.get(watch.key)
+    if (watches === undefined) byKey.set(watch.key, new Set([watch]))
+    else watches.add(watch)
   }
 
   /** Watches one more key for a client, if this replica has one with that id. */
   extend(id: number, key: Uint8Array): void {
     const watches = this.byClient.get(id)
     if (watches === undefined) return
-    const watch = new KeyWatch([key])
+    const watch = new KeyWatch(key)
     watches.push(watch)
     this.add(watch)
   }
 
   remove(watch: KeyWatch): void {
     const byKey = this.#mapOf(watch)
-    for (const key of watch.keys) {
-      const watches = byKey.get(key)
-      if (watches?.delete(watch) && watches.size === 0) byKey.delete(key)
-    }
+    const watches = byKey.get(watch.key)
+    if (watches?.delete(watch) && watches.size === 0) byKey.delete(watch.key)
   }
 
   #mapOf({ onChange }: KeyWatch): ByKey {

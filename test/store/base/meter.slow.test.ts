@@ -73,8 +73,7 @@ test('a trim that consults the groups of a stream needs an allowance', () => {
 test('a sequence that is rolled back notifies no watch and no listener, even if it cleared the store', () => {
   const store = new KeyValueMachine()
   apply(store, putCommand('k', 'old'))
-  const watch = store.watch([{ key: utf8('k'), unchanged: new Uint8Array(0) }])
-  watch.hasChanged = false
+  const watch = store.watch(utf8('k'))
   let changes = 0
   store.watches.changed = () => void changes++
   const command = sequenceCommand([dataCommand('flushall', []), putCommand('new', 'x'.repeat(1000))])

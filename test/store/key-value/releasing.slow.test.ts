@@ -94,7 +94,7 @@ test('a watch is notified when the new state is there, and not before', () => {
   const snapshot = [...machine.snapshot()]
   const key = encoder.encode('k')
   let notified = 0
-  machine.watch([{ key, unchanged: new Uint8Array(0) }], () => notified++)
+  machine.watch(key, () => notified++)
   for (const _ of machine.releaseState());
   assert.is(notified, 0)
   machine.restore(snapshot)

@@ -12,9 +12,7 @@ const CLIENTS = 50
 const CHANGES = 200
 
 function watchOf(store: KeyValueStore, key: string): KeyWatch {
-  const watch = store.watch([{ key: utf8(key), unchanged: new Uint8Array(0) }])
-  watch.hasChanged = false
-  return watch
+  return store.watch(utf8(key))
 }
 
 /** Returns how often the watches of {@link CLIENTS} clients on the key `k` are accessed while `change` runs. */
@@ -81,7 +79,7 @@ test('repeated flushes do not look up every watched key each, and mark exactly t
   }
   assert.ok(lookups <= 2 * CLIENTS, `${lookups} lookups`)
   assert.equal(
-    watches.flatMap(({ hasChanged, keys }) => (hasChanged ? keys : [])),
+    watches.flatMap(({ hasChanged, key }) => (hasChanged ? [key] : [])),
     ['k7', 'k9'],
   )
 })
@@ -89,8 +87,8 @@ test('repeated flushes do not look up every watched key each, and mark exactly t
 test('a callback hears every change, a new watch of a changed key starts unmarked, and nothing is left behind', () => {
   const watches = new KeyWatches()
   let calls = 0
-  const keys = [utf8('a'), utf8('b')]
-  const [first, second, blocked] = [new KeyWatch(keys), new KeyWatch(keys), new KeyWatch(keys, () => calls++)]
+  const key = utf8('a')
+  const [first, second, blocked] = [new KeyWatch(key), new KeyWatch(key), new KeyWatch(key, () => calls++)]
   watches.add(first)
   watches.add(blocked)
   watches.changed('a')

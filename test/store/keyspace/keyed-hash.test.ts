@@ -85,8 +85,7 @@ test('a clear keeps the hash key, and marks the watches of the keys that it dele
   const store = new KeyValueMachine(() => keyspaces.pop() ?? new Keyspace())
   store.hashing.setKey(3, 4)
   apply(store, putCommand('k', 'v'))
-  const watch = store.watch([{ key: utf8('k'), unchanged: new Uint8Array(0) }])
-  watch.hasChanged = false
+  const watch = store.watch(utf8('k'))
   keyspace.clear()
   assert.equal(keyspace.hashKey, { lo: 3, hi: 4 })
   assert.ok(watch.hasChanged)

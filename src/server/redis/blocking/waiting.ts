@@ -150,7 +150,7 @@ export class BlockedClients {
       if (this.#changed.size === 0) queueMicrotask(() => this.#serveChanged())
       this.#changed.add(queue)
     }
-    const watch = localKeys(this.#replica)?.watch([{ key, unchanged: new Uint8Array(0) }], onChange) as KeyWatch
+    const watch = localKeys(this.#replica)?.watch(key, onChange) as KeyWatch
     const queue: Queue = { key, watch, lines: new Map(), seen: new Map() }
     this.#queues.set(latin1(key), queue)
     return queue
