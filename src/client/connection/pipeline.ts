@@ -229,7 +229,7 @@ export class Pipeline {
     }
   }
 
-  /** The read token of all responses so far; empty before the first. */
+  /** A token that names every write whose response has arrived, so that a read can wait for them. It may be empty. */
   get token(): string {
     return this.#tokens.token
   }

@@ -70,7 +70,7 @@ export class ReadRoutes {
   /**
    * Throws an `EpaxosError` if the group is refused at once; otherwise `respond` is called once.
    *
-   * @param nowMs when the group arrived: its timeout counts from then
+   * @param nowMs when the group arrived: its timeout counts from then, unless the requester names an earlier time
    */
   submit(group: Uint8Array, mode: NamedMode, respond: Respond, min: string, nowMs: number, requester: Requester): void {
     const { expiries, proposals, forward } = this.#member

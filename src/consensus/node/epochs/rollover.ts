@@ -144,7 +144,8 @@ export class EpochRollover {
     if (!(kept.needsRollover || this.#exceedsLimit(kept.bytes)) || far.length === 0 || node.notReady !== null) return
     if (this.#isRunning || nowMs < this.#retryMs) return
     for (const [peer, atMs] of this.#notices) {
-      // A peer that refuses writes but does not lag may need its checkpoint to trim its journal. Do not abort that.
+      // A peer that refuses writes but does not lag may be writing the checkpoint that lets it trim its full journal.
+      // A rollover would abort that checkpoint.
       const isFull = cluster.refusesOf(peer) === Refuses.writes && !far.some(({ id }) => id === peer)
       if (nowMs - atMs <= POSTPONE_MS && (isFull || !isOverdue)) return
     }
