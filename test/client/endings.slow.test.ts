@@ -70,6 +70,24 @@ for (const outage of ['unreachable', 'no quorum']) {
   })
 }
 
+for (const failingCall of [1, 2, 3]) {
+  test(`an onRetry that throws in its call ${failingCall} ends the wait with that error`, async () => {
+    await using all = await open()
+    const db = await all.gate.connect({ requestTimeoutMs: 1000 })
+    all.gate.set('unreachable')
+    const thrown = new Error('thrown')
+    let calls = 0
+    const onRetry = () => {
+      if (++calls === failingCall) throw thrown
+    }
+    const ended = db.lock('x', { onRetry, waitMs: 20_000 }).catch((error) => error)
+    assert.is(await ended, thrown)
+    await all.cluster.sleep(5000)
+    assert.is(calls, failingCall)
+    await db.close()
+  })
+}
+
 test('in an outage, waitMs ends a wait with the error of its request', async () => {
   await using all = await open()
   const db = await all.gate.connect({ requestTimeoutMs: 1000 })

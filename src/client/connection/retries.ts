@@ -41,7 +41,7 @@ export function clientClosed(): CommandError {
  * once with that signal's reason, and ignores the attempt in flight.
  *
  * @param attempt must be safe to repeat after an unknown outcome
- * @param onRetry receives each transient error
+ * @param onRetry receives each transient error; if it throws, the call rejects with that
  */
 export function retrying<Result>(
   runtime: Runtime,
@@ -53,16 +53,17 @@ export function retrying<Result>(
   if (aborted !== undefined) return Promise.reject(aborted.reason)
   const { promise, resolve, reject } = Promise.withResolvers<Result>()
   let pause: Timer | undefined
-  const stopListening = onAbort(signals, ({ reason }) => {
+  const end = (error: unknown) => {
     pause?.cancel()
-    reject(reason)
-  })
+    reject(error)
+  }
+  const stopListening = onAbort(signals, ({ reason }) => end(reason))
   const failed = (error: unknown) => {
     if (!isTransient(error) || firstAborted(signals) !== undefined) return reject(error)
     pause = runtime.after(PAUSE_MS * (0.5 + runtime.random()), run)
     onRetry?.(error as CommandError)
   }
-  const run = () => void attempt().then(resolve, failed)
+  const run = () => void attempt().then(resolve, failed).catch(end)
   run()
   return promise.finally(stopListening)
 }

@@ -42,7 +42,7 @@ export interface LockOptions {
    * dies. With `waitMs: 0`, a short job that starts on several machines at about the same time runs once. Default 0.
    */
   readonly minHoldMs?: number
-  /** Called with the error of each request that the wait repeats, as in an outage. */
+  /** Called with the error of each request that the wait repeats, as in an outage. If it throws, the wait ends. */
   readonly onRetry?: (error: CommandError) => void
 }
 
