@@ -182,9 +182,10 @@ test('the results of a group always fit into a frame of the client library', () 
 test('a limit must be an integer within its range', () => {
   const options = { id: 0, peers: ['127.0.0.1:1'], durability: 'memory', machine: new KeyValueStore() } as const
   for (const name of ['maxCommandWorkMs', 'maxCommandMemoryBytes', 'maxReplyBytes']) {
-    for (const value of [0, MIB + 0.5, 2 ** 32, `${MIB}`]) {
+    for (const value of [0, MIB + 0.5, 2 ** 32]) {
       throws(() => resolveOptions({ ...options, [name]: value }), new RegExp(`invalid ${name}: must be an integer`))
     }
+    throws(() => resolveOptions({ ...options, [name]: `${MIB}` }), new RegExp(`invalid ${name}: .*, got string`))
   }
 })
 

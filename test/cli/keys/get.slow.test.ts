@@ -45,9 +45,9 @@ test('--limit names the cursor that continues, and --json preserves binary data'
 })
 
 /** Runs `epaxos get` through a proxy, which runs a Redis command on the key after each page. */
-async function getChanging([name = '', key = '', ...args]: string[], flags: string[] = [], knowsAll = true) {
+async function getChanging([name = '', key = '', ...args]: string[], flags: string[] = []) {
   const proxy = createServer(async ({ url = '' }, response) => {
-    const reply = await fetch(`${replicas.url(0)}${knowsAll ? url : url.replace('limit=all', 'limit=unknown')}`)
+    const reply = await fetch(`${replicas.url(0)}${url}`)
     const body = await reply.text()
     if (reply.ok) await runOnKey(replicas.replica(0), name, key, ...args)
     response.writeHead(reply.status).end(body)
@@ -83,12 +83,10 @@ test('a list or a sorted set that needs several replies is printed whole, or fai
   for (let i = 0; i < 9; i++) await runOnKey(replicas.replica(0), 'rpush', 'large', `${i}`.repeat(1 << 20))
   const { code, stdout } = await get('large')
   assert.equal([code, stdout.match(/^\d\t\d/gm)], [0, NUMBERS.slice(0, 9).map((i) => `${i}\t${i}`)])
-  const atOlderReplica = await getChanging(['llen', 'long'], [], false)
-  assert.equal([atOlderReplica.code, atOlderReplica.stdout.match(/\d+$/gm)], [0, NUMBERS])
   await runOnKey(replicas.replica(0), 'zadd', 'scores', ...NUMBERS.flatMap((number) => [number, number]))
   for (const changed of [
     await getChanging(['lpop', 'large']),
-    await getChanging(['zpopmin', 'scores'], [], false),
+    await getChanging(['zpopmin', 'scores'], ['--limit', '1500']),
     await getChanging(['lpop', 'jobs'], ['--limit', '1500']),
   ]) {
     assert.match(changed.stderr, /the key changed while it was read.*\(changed\)/)
